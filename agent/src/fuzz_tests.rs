@@ -298,15 +298,15 @@ proptest! {
 
     #[test]
     fn fuzz_cluster_objects(text in fuzz::damaged_text(&[KUBECONFIG, DOCUMENTS]), more in fuzz::text()) {
-        let data = |key: &str| json!({"data": {key: text, "other": more}, "metadata": {"name": more, "annotations": more}}).into();
+        let data = |key: &str| crate::kubernetes::testing::object(json!({"data": {key: text, "other": more}, "metadata": {"name": more}}));
         let info = data("kubeconfig");
         let _ = (cluster_info::server(&info), cluster_info::endpoint(&info), cluster_info::signer_ids(&info));
         let _ = cluster_info::server_patch(&info, "https://10.0.0.9:6443");
         let proxy = data("kubeconfig.conf");
         let _ = (kube_proxy::endpoint(&proxy), kube_proxy::server_patch(&proxy, "https://10.0.0.9:6443"));
         let odd = [json!({"data": {"description": text}}), json!(more), json!({"spec": more, "status": {"conditions": more}})];
-        let _ = kube_proxy::ready_by_node(&odd.clone().map(Into::into));
-        let _ = bootstrap_token::secrets_for_node(&more, &odd.map(Into::into));
+        let _ = kube_proxy::ready_by_node(&Vec::from_iter(odd.clone().into_iter().flat_map(serde_json::from_value)));
+        let _ = bootstrap_token::secrets_for_node(&more, &Vec::from_iter(odd.into_iter().flat_map(serde_json::from_value)));
         let _ = kubeadm_config::read(&data("ClusterConfiguration"));
         let _ = bootstrap_token::lifetime(&more);
     }

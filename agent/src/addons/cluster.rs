@@ -76,7 +76,7 @@ impl AddonCluster for LiveCluster<'_> {
     }
 
     async fn prepare(&self, addons: &[Manifest]) -> Result<AddressPins, Problem> {
-        let pins = AddressPins::read(&mut (&self.client).into(), self.context).await?;
+        let pins = AddressPins::read(&self.client, self.context).await?;
         pod_security::label_namespaces(&self.client, addons, true).await?;
         Ok(pins)
     }
@@ -88,7 +88,7 @@ impl AddonCluster for LiveCluster<'_> {
         pins: AddressPins,
     ) -> Result<(), Problem> {
         if addon.chart.is_some() {
-            pins.in_release(&mut (&self.client).into(), objects).await?;
+            pins.in_release(&self.client, objects).await?;
         }
         if !addon.pod_security.is_empty() {
             let workloads = Workload::all_of(objects);

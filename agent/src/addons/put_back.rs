@@ -45,7 +45,7 @@ pub async fn put_back(
     if !records.is_empty() {
         pod_security::label_namespaces(&client, &action.manifests, false).await?;
     }
-    let pins = AddressPins::read(&mut (&client).into(), context).await?;
+    let pins = AddressPins::read(&client, context).await?;
     let mut files = Vec::new();
     for manifest in pinned(&action.manifests, pins) {
         let mut names_of_records = records.iter().map(|record| &record.name);
@@ -65,7 +65,7 @@ pub async fn put_back(
         }
         let all = objects_in(&manifest, release.as_ref(), pins).await?;
         if is_new {
-            pins.in_release(&mut (&client).into(), &all).await?;
+            pins.in_release(&client, &all).await?;
         }
         let lost = if manifest.chart.is_some() {
             &[][..]

@@ -383,11 +383,6 @@ fn lost_names(nodes: &[Node]) -> Vec<&str> {
     nodes.iter().filter(is_lost).map(Node::name).collect()
 }
 
-// BRIDGE
-fn is_uninitialized(node: &Node) -> bool {
-    cloud::is_uninitialized(&serde_json::json!(node).into())
-}
-
 fn lacks_node(pod: &PodHealth) -> bool {
     matches!(pod.state, State::Unschedulable(_))
 }
@@ -401,10 +396,10 @@ fn no_node_takes_coredns(look: &Look) -> bool {
 
 /// Whether the nodes take no ordinary pods until they are initialized, and each workload is ready or lacks only a node.
 fn waits_for_cloud(seen: &WorkloadStatus, nodes: &[Node]) -> bool {
-    nodes.iter().any(is_uninitialized)
+    nodes.iter().any(cloud::is_uninitialized)
         && nodes
             .iter()
-            .all(|node| is_uninitialized(node) || excludes_coredns(node))
+            .all(|node| cloud::is_uninitialized(node) || excludes_coredns(node))
         && seen
             .iter()
             .all(|(_, rollout)| rollout.is_complete() || rollout.pods.iter().any(lacks_node))

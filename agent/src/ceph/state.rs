@@ -2,9 +2,9 @@
 
 use super::ledger::{self, Ledger, OsdId};
 use super::toolbox::{Toolbox, silent};
-use crate::json::lenient_structs;
 use quorate_proto::v1::Problem;
-use serde_json::{Number, Value};
+use serde::Deserialize;
+use serde_json::Value;
 use std::collections::BTreeMap;
 
 /// All queries in one call of the toolbox. `node ls osd` has the host names of `osd metadata`, without its kilobytes for each OSD.
@@ -14,19 +14,86 @@ const QUERIES: &str = "for query in status 'osd dump' 'osd df tree' 'node ls mon
 /// The answer of `node ls`: the daemons on each host.
 type Hosts<Id> = BTreeMap<String, Vec<Id>>;
 
-lenient_structs! {
-    struct Status { health: HealthReport, monmap: MonitorMap, #[serde(rename = "quorum_names")] quorum: Vec<String> }
-    struct HealthReport { status: Option<String>, checks: BTreeMap<String, HealthCheck> }
-    struct HealthCheck { summary: Summary }
-    struct Summary { message: Option<String> }
-    struct MonitorMap { #[serde(rename = "num_mons")] count: Option<u32> }
-    struct OsdMap { osds: Option<Vec<OsdEntry>>, pools: Vec<Pool>, #[serde(rename = "nearfull_ratio")] nearly_full: Option<Number> }
-    struct OsdEntry { osd: Option<OsdId>, uuid: Option<String>, up: u8, r#in: Option<u8>, state: Vec<String> }
-    struct Pool { pool: Option<u64>, size: Option<usize>, #[serde(rename = "min_size")] min_size: Option<usize> }
-    struct Tree { nodes: Vec<Bucket> }
-    struct Bucket { id: Option<i64>, r#type: String, name: String, children: Vec<i64>, kb: u64, #[serde(rename = "kb_used")] kb_used: u64 }
-    struct Groups { #[serde(rename = "pg_stats")] entries: Vec<GroupEntry> }
-    struct GroupEntry { pgid: String, state: Option<String>, up: Vec<i32>, acting: Vec<i32> }
+#[derive(Deserialize)]
+struct Status {
+    health: HealthReport,
+    monmap: MonitorMap,
+    quorum_names: Vec<String>,
+}
+
+#[derive(Deserialize)]
+struct HealthReport {
+    status: String,
+    checks: BTreeMap<String, HealthCheck>,
+}
+
+#[derive(Deserialize)]
+struct HealthCheck {
+    summary: Summary,
+}
+
+#[derive(Deserialize)]
+struct Summary {
+    message: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct MonitorMap {
+    num_mons: u32,
+}
+
+#[derive(Deserialize)]
+struct OsdMap {
+    osds: Vec<OsdEntry>,
+    pools: Vec<Pool>,
+    nearfull_ratio: f64,
+}
+
+#[derive(Deserialize)]
+struct OsdEntry {
+    osd: OsdId,
+    uuid: String,
+    up: u8,
+    r#in: u8,
+    state: Vec<String>,
+}
+
+#[derive(Deserialize)]
+struct Pool {
+    pool: u64,
+    size: usize,
+    min_size: usize,
+}
+
+#[derive(Deserialize)]
+struct Tree {
+    nodes: Vec<Bucket>,
+}
+
+/// A bucket or an OSD. Each lacks some of the fields.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Bucket {
+    id: Option<i64>,
+    r#type: String,
+    name: String,
+    children: Vec<i64>,
+    kb: u64,
+    kb_used: u64,
+}
+
+#[derive(Deserialize)]
+struct Groups {
+    #[serde(default)]
+    pg_stats: Vec<GroupEntry>,
+}
+
+#[derive(Deserialize)]
+struct GroupEntry {
+    pgid: String,
+    state: String,
+    up: Vec<i32>,
+    acting: Vec<i32>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -110,27 +177,27 @@ impl State {
         })
     }
 
-    /// `None` if an answer is missing.
+    /// `None` if an answer is missing or does not parse.
     pub fn parse(answers: &str) -> Option<State> {
         let answers = with_finite_numbers(answers);
         let answers = serde_json::Deserializer::from_str(&answers).into_iter::<Value>();
         let answers: Vec<Value> = answers.collect::<Result<_, _>>().ok()?;
         let [status, map, tree, monitors, machines, groups, keys] =
             <[Value; 7]>::try_from(answers).ok()?;
-        let status = Status::from(status);
-        let map = OsdMap::from(map);
-        let tree = Tree::from(tree);
+        let status = Status::deserialize(status).ok()?;
+        let map = OsdMap::deserialize(map).ok()?;
+        let tree = Tree::deserialize(tree).ok()?;
         let machines = serde_json::from_value(machines).ok()?;
         let osds = map
-            .osds?
+            .osds
             .into_iter()
             .map(|entry| osd(entry, &tree, &machines));
-        let groups = Groups::from(groups).entries;
+        let groups = Groups::deserialize(groups).ok()?.pg_stats;
         let groups = groups.iter().map(|entry| group(entry, &map.pools));
         let checks = status.health.checks.into_iter();
         let ledger = keys[ledger::KEY].as_str().map(serde_json::from_str);
         Some(State {
-            health: match status.health.status?.as_str() {
+            health: match status.health.status.as_str() {
                 "HEALTH_OK" => Health::Ok,
                 "HEALTH_WARN" => Health::Warning,
                 _ => Health::Error,
@@ -138,11 +205,11 @@ impl State {
             warnings: checks
                 .map(|(name, check)| check.summary.message.unwrap_or(name))
                 .collect(),
-            osds: osds.collect::<Option<_>>()?,
-            monitors: monitors_of(serde_json::from_value(monitors).ok()?, &status.quorum),
-            monitor_count: status.monmap.count?,
+            osds: osds.collect(),
+            monitors: monitors_of(serde_json::from_value(monitors).ok()?, &status.quorum_names),
+            monitor_count: status.monmap.num_mons,
             groups: groups.collect::<Option<_>>()?,
-            nearly_full: map.nearly_full?.as_f64()?,
+            nearly_full: map.nearfull_ratio,
             ledger: ledger.transpose().ok()?.unwrap_or_default(),
         })
         // A manager that has just started lists no placement groups.
@@ -202,8 +269,8 @@ fn with_finite_numbers(json: &str) -> String {
     valid
 }
 
-fn osd(entry: OsdEntry, tree: &Tree, machines: &Hosts<OsdId>) -> Option<(OsdId, Osd)> {
-    let id = entry.osd?;
+fn osd(entry: OsdEntry, tree: &Tree, machines: &Hosts<OsdId>) -> (OsdId, Osd) {
+    let id = entry.osd;
     let mut buckets = tree.nodes.iter();
     let usage = buckets.clone().find(|bucket| bucket.id == Some(id.into()));
     let host =
@@ -215,14 +282,14 @@ fn osd(entry: OsdEntry, tree: &Tree, machines: &Hosts<OsdId>) -> Option<(OsdId, 
         runs_on: machine
             .map(|(name, _)| name.clone())
             .filter(|name| !is_host_of(host, name)),
-        uuid: entry.uuid?,
+        uuid: entry.uuid,
         up: entry.up == 1,
-        out: entry.r#in == Some(0),
+        out: entry.r#in == 0,
         noout: entry.state.iter().any(|flag| flag == "noout"),
         size_kb: usage.map_or(0, |bucket| bucket.kb),
         used_kb: usage.map_or(0, |bucket| bucket.kb_used),
     };
-    Some((id, osd))
+    (id, osd)
 }
 
 fn monitors_of(hosts: Hosts<String>, quorum: &[String]) -> BTreeMap<String, Monitor> {
@@ -239,8 +306,8 @@ fn monitors_of(hosts: Hosts<String>, quorum: &[String]) -> BTreeMap<String, Moni
 
 fn group(entry: &GroupEntry, pools: &[Pool]) -> Option<PlacementGroup> {
     let id: u64 = entry.pgid.split('.').next()?.parse().ok()?;
-    let pool = pools.iter().find(|pool| pool.pool == Some(id))?;
-    let states = Vec::from_iter(entry.state.as_ref()?.split('+'));
+    let pool = pools.iter().find(|pool| pool.pool == id)?;
+    let states = Vec::from_iter(entry.state.split('+'));
     // An erasure-coded pool marks a missing OSD with the largest number.
     let osds = |ids: &[i32]| {
         let present = ids.iter().filter(|id| **id != i32::MAX);
@@ -250,8 +317,8 @@ fn group(entry: &GroupEntry, pools: &[Pool]) -> Option<PlacementGroup> {
         active: states.contains(&"active") && !states.contains(&"stale"),
         clean: states.contains(&"clean"),
         acting: osds(&entry.acting),
-        min_size: pool.min_size?,
-        placed: osds(&entry.up).len() >= pool.size?,
+        min_size: pool.min_size,
+        placed: osds(&entry.up).len() >= pool.size,
     })
 }
 
@@ -304,6 +371,7 @@ mod tests {
         for (old, new) in [
             ("{}\n", ""),
             ("pg_stats", "none"),
+            (r#""acting":"#, r#""acting":"none","was":"#),
             ("{}\n", r#"{"quorate/ledger": "damaged"}"#),
         ] {
             assert_eq!(State::parse(&ANSWERS.replace(old, new)), None, "{new}");

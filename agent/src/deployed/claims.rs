@@ -1,7 +1,7 @@
 //! Finds the volume claims that nothing in the cluster can serve.
 
 use super::objects;
-use crate::kubernetes::claims::objects::{CLASS_ANNOTATION, is_default};
+use crate::kubernetes::claims::objects::{class_of, is_default};
 use crate::kubernetes::prelude::*;
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
 use k8s_openapi::api::storage::v1::StorageClass;
@@ -11,13 +11,6 @@ use serde_json::Value;
 
 pub const KIND: &str = "PersistentVolumeClaim";
 const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
-
-// BRIDGE
-fn class_of(claim: &PersistentVolumeClaim) -> Option<&str> {
-    claim
-        .annotation(CLASS_ANNOTATION)
-        .or(claim.spec().storage_class_name.as_deref())
-}
 
 pub async fn all(client: &Client) -> Result<Vec<PersistentVolumeClaim>, Problem> {
     Api::<PersistentVolumeClaim>::all(client.clone())
@@ -49,7 +42,7 @@ fn can_be_served(
 ) -> bool {
     let class = classes.iter().find(|class| match class_of(claim) {
         Some(name) => class.name() == name,
-        None => is_default(&serde_json::json!(class).into()), // BRIDGE
+        None => is_default(class),
     });
     let name = class.map(StorageClass::name).or(class_of(claim));
     let fits = |volume: &PersistentVolume| match &volume.spec().claim_ref {

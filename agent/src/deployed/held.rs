@@ -3,7 +3,7 @@
 use super::rollouts::{WorkloadStatus, pending_pods};
 use crate::context::Context;
 use crate::json::parse_yaml;
-use crate::kubernetes::claims::holds::{self, RELEASED_FROM};
+use crate::kubernetes::claims::holds::{self, RELEASED_FROM, Record};
 use crate::kubernetes::claims::objects;
 use crate::kubernetes::health::pod::{FailureKind, PodHealth, State};
 use crate::kubernetes::health::workload::{Rollout, Workload};
@@ -26,7 +26,7 @@ pub struct HeldClaims<'a> {
     /// How long the add-ons may take.
     timeout: Duration,
     /// The held claims that pods wait for.
-    awaited: Vec<crate::kubernetes::types::Metadata>,
+    awaited: Vec<Record>,
     warned: Vec<Workload>,
 }
 
@@ -76,18 +76,19 @@ impl<'a> HeldClaims<'a> {
     }
 
     fn obstacle(&self, workload: &Workload, rollout: &Rollout) -> Option<Problem> {
-        let is_mounted = |claim: &&crate::kubernetes::types::Metadata| {
+        let is_mounted = |claim: &objects::ClaimRef| {
             claim.namespace == workload.namespace
                 && rollout
                     .pods
                     .iter()
                     .any(|pod| pod.claims.iter().any(|name| *name == claim.name))
         };
-        let (verb, claim) = match self.awaited.iter().find(is_mounted) {
+        let (verb, claim) = match self.awaited.iter().map(Record::claim).find(is_mounted) {
             Some(claim) => ("waits", claim),
-            None if self.may_depend_on_others(rollout) => {
-                ("is not ready, and may be waiting", self.awaited.first()?)
-            }
+            None if self.may_depend_on_others(rollout) => (
+                "is not ready, and may be waiting",
+                self.awaited.first()?.claim(),
+            ),
             None => return None,
         };
         let what = format!(
@@ -117,27 +118,21 @@ impl<'a> HeldClaims<'a> {
     }
 }
 
-async fn awaited_claims(
-    client: &Client,
-) -> Result<Vec<crate::kubernetes::types::Metadata>, Problem> {
-    let mut holds = holds::all(&mut client.into()).await?; // BRIDGE
+async fn awaited_claims(client: &Client) -> Result<Vec<Record>, Problem> {
+    let mut holds = holds::all(client).await?;
     holds.retain(|hold| hold.after_restore);
     if holds.is_empty() {
         return Ok(Vec::new());
     }
     let pods = pending_pods(client).await?;
-    let is_awaited = |claim: &&crate::kubernetes::types::Metadata| {
+    holds.retain(|hold| {
+        let claim = hold.claim();
         let mut near = pods
             .iter()
             .filter(|pod| pod.namespace_name() == claim.namespace);
-        near.any(|pod| objects::mounts(&serde_json::json!(pod).into(), &claim.name))
-    };
-    Ok(holds
-        .iter()
-        .map(|hold| hold.claim())
-        .filter(is_awaited)
-        .cloned()
-        .collect())
+        near.any(|pod| objects::mounts(pod, claim.name))
+    });
+    Ok(holds)
 }
 
 /// Leaves out the volumes that are held or that quorate has pointed at another directory. The API server would refuse to change them.
@@ -151,7 +146,7 @@ pub async fn without_managed_volumes(
         return Ok(manifests);
     }
     // A release creates the volume before it ends the hold.
-    let holds = holds::all(&mut client.into()).await?; // BRIDGE
+    let holds = holds::all(client).await?;
     let mut volumes = Api::<PersistentVolume>::all(client.clone())
         .list_all(&everything())
         .await?;
@@ -159,7 +154,7 @@ pub async fn without_managed_volumes(
     if holds.is_empty() && volumes.is_empty() {
         return Ok(manifests);
     }
-    let held = holds.iter().map(|hold| hold.volume.metadata.name.as_str());
+    let held = holds.iter().map(|hold| hold.volume.name());
     let managed = BTreeSet::from_iter(held.chain(volumes.iter().map(PersistentVolume::name)));
     for manifest in manifests.iter_mut().filter(|it| has_volume(it)) {
         let documents = documents(&manifest.yaml).into_iter();
@@ -169,8 +164,7 @@ pub async fn without_managed_volumes(
 }
 
 pub fn was_pointed_elsewhere(volume: &PersistentVolume) -> bool {
-    objects::is_provisioned_by_quorate(&serde_json::json!(volume).into())
-        && volume.annotation(RELEASED_FROM).is_some()
+    objects::is_provisioned_by_quorate(volume) && volume.annotation(RELEASED_FROM).is_some()
 }
 
 /// Fails if one of a chart's objects is a volume that is held.
@@ -179,10 +173,10 @@ pub async fn ensure_none_among(client: &Client, objects: &[Value]) -> Result<(),
     if names.is_empty() {
         return Ok(());
     }
-    let holds = holds::all(&mut client.into()).await?; // BRIDGE
+    let holds = holds::all(client).await?;
     let Some(hold) = holds
         .iter()
-        .find(|hold| names.contains(&hold.volume.metadata.name.as_str()))
+        .find(|hold| names.contains(&hold.volume.name()))
     else {
         return Ok(());
     };

@@ -6,10 +6,10 @@ use crate::etcd::metrics;
 use crate::fuzz;
 use crate::json::array;
 use crate::kubernetes::objects::serving_csrs;
-use crate::kubernetes::types::Csr;
 use crate::net::listeners;
 use crate::orders::preflight::environment;
 use crate::testing::fixtures::containerd_settings;
+use k8s_openapi::api::certificates::v1::CertificateSigningRequest;
 use proptest::prelude::*;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -57,7 +57,7 @@ proptest! {
     #[test]
     fn fuzz_kubelet_serving_csrs(text in fuzz::damaged_text(&[REQUESTS]), user in fuzz::text()) {
         let Ok(mut list) = serde_json::from_str::<Value>(&text) else { return Ok(()) };
-        let requests = |list: &Value| Vec::from_iter(array(&list["items"]).iter().cloned().map(Csr::from));
+        let requests = |list: &Value| Vec::from_iter(array(&list["items"]).iter().flat_map(|it| serde_json::from_value::<CertificateSigningRequest>(it.clone())));
         let nodes = serving_csrs::nodes(&requests(&list));
         prop_assert!(nodes.len() <= serving_csrs::pending(&requests(&list)).count());
         // Only a user that is authenticated as a node counts as a node.

@@ -3,8 +3,11 @@
 use crate::fuzz;
 use crate::json::array;
 use crate::kubeadm::etcd_manifest::{self, SAMPLE, StartMode};
+use crate::kubernetes::fields::{NodeExt, ObjectExt};
 use crate::kubernetes::objects::{nodes, pods};
-use crate::kubernetes::types::{Node, Pod};
+use crate::kubernetes::slim::Verbatim;
+use crate::kubernetes::testing;
+use k8s_openapi::api::core::v1::{Node, Pod};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
@@ -73,19 +76,20 @@ proptest! {
 
     #[test]
     fn fuzz_nodes(node in mutated(node())) {
-        let node = Node::from(node);
+        let Ok(node) = serde_json::from_value::<Verbatim<Node>>(node) else { return Ok(()) };
+        let is_tainted = |patch| nodes::is_tainted(&testing::object(patch));
         prop_assert!(!node.is_ready());
-        prop_assert!(nodes::is_tainted(&nodes::taint(&node).map_or(node.clone(), Node::from)));
-        prop_assert!(nodes::untaint(&node).is_none_or(|patch| !nodes::is_tainted(&patch.into())));
+        prop_assert!(nodes::taint(&node).map_or(nodes::is_tainted(&node), is_tainted));
+        prop_assert!(nodes::untaint(&node).is_none_or(|patch| !is_tainted(patch)));
     }
 
     /// A deletion applies only to the exact pod that was read.
     #[test]
     fn fuzz_pods(list in mutated(pods())) {
         for object in array(&list["items"]) {
-            let pod = Pod::from(object.clone());
+            let Ok(pod) = serde_json::from_value::<Pod>(object.clone()) else { continue };
             let uid = object["metadata"]["uid"].as_str();
-            prop_assert_eq!(&pods::delete_options(&pod)["preconditions"]["uid"], uid.unwrap_or_default());
+            prop_assert_eq!(pod.if_same().preconditions.and_then(|it| it.uid), uid.map(str::to_owned));
             prop_assert!(pods::failed_patch(&pod, "now").is_none_or(|patch| patch["status"]["phase"] == "Failed"));
         }
     }

@@ -1,7 +1,7 @@
 //! Decides which of this node's pods must not run twice, and what becomes of each after a loss of contact (pure).
 
 use crate::kubernetes::objects::nodes::out_of_service;
-use crate::kubernetes::objects::pods::is_force_deleted;
+
 use crate::kubernetes::types::tolerates;
 use crate::kubernetes::types::{Pod, Volume};
 use serde::{Deserialize, Serialize};
@@ -144,10 +144,15 @@ impl Pods {
             let pod = listed.iter().find(|pod| uid(pod) == id);
             // Under the taint, Kubernetes itself force-deletes a terminating pod.
             let is_lost = pod.is_none_or(|pod| {
-                is_force_deleted(pod) || (is_tainted && pod.metadata.is_terminating())
+                // BRIDGE
+                (pod.metadata.is_terminating()
+                    && pod.metadata.deletion_grace_period_seconds == Some(0))
+                    || (is_tainted && pod.metadata.is_terminating())
             });
-            let may_be_evicted =
-                is_tainted && pod.is_some_and(|pod| !tolerates(&pod.spec, &out_of_service()));
+            let may_be_evicted = is_tainted
+                && pod.is_some_and(|pod| {
+                    !tolerates(&pod.spec, &serde_json::json!(out_of_service()).into())
+                });
             // The restore of a snapshot brings deleted pods back.
             let is_wanted = pod.is_some_and(|pod| !pod.metadata.is_terminating());
             entry.state = match (entry.class, entry.state) {

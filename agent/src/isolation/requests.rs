@@ -63,7 +63,11 @@ pub async fn renew(kubelet: &Target, others: &[Endpoint], node: &str) -> Result<
 /// It writes to the Node first. A taint that was decided before the renewal is then either seen here, or fails with a conflict.
 pub async fn reclaim(api: &mut Api, node: &str) -> Result<(Vec<Pod>, bool), Problem> {
     let written = annotate(api, node, RECLAIMED, Some(Timestamp::now())).await?;
-    let is_tainted = nodes::is_tainted(&written);
+    let is_tainted = written
+        .spec
+        .taints
+        .iter()
+        .any(|it| it.is_same(&json!(nodes::out_of_service()).into())); // BRIDGE
     Ok((api.list(&nodes::pods_path(node)).await?, is_tainted))
 }
 
@@ -152,7 +156,7 @@ mod tests {
         let mut api = fake.client();
         let path = nodes::node_path("w1");
         fake.put(&path, json!({"metadata": {}}));
-        let taint = || nodes::taint(&fake.get(&path).into()).unwrap();
+        let taint = || nodes::taint(&crate::kubernetes::testing::object(fake.get(&path))).unwrap();
         let outdated = taint();
         assert!(!reclaim(&mut api, "w1").await.unwrap().1);
         assert_eq!(api.merge(&path, &outdated).await, Ok(None));

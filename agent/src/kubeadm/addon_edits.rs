@@ -1,14 +1,18 @@
 //! Edits the objects of an add-on, in its manifest or after Helm has created them. An edit returns whether it has changed the object.
 
-use crate::kubernetes::api::Api;
+use crate::json::array;
 use crate::kubernetes::health::workload::{Controller, Workload};
-use crate::kubernetes::types::Container;
+use crate::kubernetes::prelude::*;
+use crate::kubernetes::slim::Verbatim;
+use k8s_openapi::api::apps::v1::DaemonSet;
+use k8s_openapi::api::core::v1::Container;
 use quorate_proto::v1::Problem;
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 type Edit = fn(&mut Value) -> bool;
 
-/// A container of a DaemonSet, as it is read and as it is edited.
+/// A container of a DaemonSet, as it is read and as it is edited. One that does not parse is left to the API server to refuse.
 pub fn container(
     object: &mut Value,
     is_wanted: fn(&Container) -> bool,
@@ -18,8 +22,19 @@ pub fn container(
     }
     let all = object.pointer_mut("/spec/template/spec/containers")?;
     let all = all.as_array_mut()?.iter_mut();
-    all.map(|json| (Container::from(json.clone()), json))
+    all.filter_map(|json| Some((Container::deserialize(&*json).ok()?, json)))
         .find(|(container, _)| is_wanted(container))
+}
+
+pub fn containers(daemon_sets: &[DaemonSet]) -> impl Iterator<Item = &Container> {
+    let pods = daemon_sets.iter().flat_map(|it| &it.spec().template.spec);
+    pods.flat_map(|pod| &pod.containers)
+}
+
+/// Appends variables to a container. The others stay as they are written.
+pub fn add_variables(container: &mut Value, new: impl Iterator<Item = Value>) {
+    let present = array(&container["env"]).iter().cloned();
+    container["env"] = present.chain(new).collect();
 }
 
 /// Only candidates are parsed, and the documents that are not changed stay as they are written.
@@ -44,11 +59,12 @@ pub fn in_manifest(yaml: &str, is_candidate: impl Fn(&str) -> bool, edit: Edit) 
 }
 
 pub async fn in_daemon_sets(
-    api: &mut Api,
+    client: &Client,
     workloads: &[Workload],
     edit: Edit,
 ) -> Result<(), Problem> {
-    let patch = |object: &Value| {
+    let patch = |daemon_set: &Verbatim<DaemonSet>| {
+        let object = daemon_set.json();
         let mut patch = json!({
             "kind": "DaemonSet",
             "metadata": {"resourceVersion": object["metadata"]["resourceVersion"]},
@@ -60,7 +76,9 @@ pub async fn in_daemon_sets(
         .iter()
         .filter(|it| it.kind == Controller::DaemonSet);
     for workload in daemon_sets {
-        api.update(&workload.path(), patch).await?;
+        Api::namespaced(client.clone(), &workload.namespace)
+            .update(&workload.name, patch)
+            .await?;
     }
     Ok(())
 }

@@ -2,9 +2,9 @@
 
 use super::{calico, flannel};
 use crate::context::Context;
-use crate::kubernetes::api::Api;
 use crate::kubernetes::health::workload::Workload;
-use crate::kubernetes::types::WorkloadObject;
+use crate::kubernetes::prelude::*;
+use k8s_openapi::api::apps::v1::DaemonSet;
 use quorate_proto::v1::Problem;
 use serde_json::Value;
 use std::net::Ipv4Addr;
@@ -17,9 +17,11 @@ pub struct AddressPins {
 }
 
 impl AddressPins {
-    pub async fn read(api: &mut Api, context: &Context) -> Result<Self, Problem> {
+    pub async fn read(client: &Client, context: &Context) -> Result<Self, Problem> {
         let has_ipv4 = (context.node()).is_ok_and(|node| node.address.parse::<Ipv4Addr>().is_ok());
-        let daemon_sets: Vec<WorkloadObject> = api.list("/apis/apps/v1/daemonsets").await?;
+        let daemon_sets = Api::<DaemonSet>::all(client.clone())
+            .list_all(&everything())
+            .await?;
         Ok(AddressPins {
             flannel: !flannel::runs_without_variable(&daemon_sets),
             // Its operator would take the method for a request to turn IPv4 on.
@@ -38,12 +40,12 @@ impl AddressPins {
     }
 
     /// Changes what Helm has just created. `objects` have been through [`Self::in_manifest`].
-    pub async fn in_release(self, api: &mut Api, objects: &[Value]) -> Result<(), Problem> {
+    pub async fn in_release(self, client: &Client, objects: &[Value]) -> Result<(), Problem> {
         if self.flannel {
-            flannel::in_release(api, &Workload::all_of(objects)).await?;
+            flannel::in_release(client, &Workload::all_of(objects)).await?;
         }
         if self.calico {
-            calico::in_release(api, objects).await?;
+            calico::in_release(client, objects).await?;
         }
         Ok(())
     }

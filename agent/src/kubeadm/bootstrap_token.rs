@@ -1,13 +1,13 @@
 //! Builds the Secret of a short-lived bootstrap token that lets one node join.
 
+use crate::kubernetes::objects::in_system;
 use crate::kubernetes::objects::tokens::{DESCRIPTION_PREFIX, field};
-use crate::kubernetes::types::Secret;
+use crate::kubernetes::prelude::*;
+use k8s_openapi::api::core::v1::Secret;
 use quorate_proto::v1::{Code, Problem};
 use rand::RngExt;
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
-
-pub const SECRETS: &str = "/api/v1/namespaces/kube-system/secrets";
 
 const ALPHABET: &[u8; 36] = b"0123456789abcdefghijklmnopqrstuvwxyz";
 const GROUP: &str = "system:bootstrappers:kubeadm:default-node-token";
@@ -30,8 +30,17 @@ impl Token {
         Zeroizing::new(format!("{}.{}", self.id, self.secret.as_str()))
     }
 
-    pub fn secret_path(&self) -> String {
-        format!("{SECRETS}/bootstrap-token-{}", self.id)
+    fn secret_name(&self) -> String {
+        format!("bootstrap-token-{}", self.id)
+    }
+
+    /// Deletes the Secret that kubeadm has created for it.
+    pub async fn revoke(&self, client: &Client) -> Result<(), Problem> {
+        let secrets = in_system::<Secret>(client);
+        secrets
+            .delete_if_present(&self.secret_name(), &DeleteParams::default())
+            .await
+            .map(drop)
     }
 
     /// The Secret of a token that lets `node` join until `expires`. The node needs the signing usage to verify cluster-info.
@@ -41,7 +50,7 @@ impl Token {
             "kind": "Secret",
             "type": "bootstrap.kubernetes.io/token",
             "metadata": {
-                "name": format!("bootstrap-token-{}", self.id),
+                "name": self.secret_name(),
                 "namespace": "kube-system",
             },
             "stringData": {
@@ -73,7 +82,7 @@ pub fn secrets_for_node(node: &str, list: &[Secret]) -> Vec<String> {
     let own = list
         .iter()
         .filter(|it| field(it, "description") == Some(description(node)));
-    own.map(|it| it.metadata.name.clone()).collect()
+    own.map(|it| it.name_any()).collect()
 }
 
 /// Parses a token's TTL in kubeadm's duration format. The default is 15 minutes.
@@ -97,6 +106,7 @@ pub fn lifetime(text: &str) -> Result<jiff::SignedDuration, Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::kubernetes::testing;
 
     #[test]
     fn a_token_has_kubeadms_format() {
@@ -136,7 +146,7 @@ mod tests {
             secret("b", &description("w10")),
             json!({"metadata": {"name": "c"}}),
         ]
-        .map(Secret::from);
+        .map(testing::object::<Secret>);
         assert_eq!(secrets_for_node("w1", &list), ["a"]);
         assert!(secrets_for_node("w2", &list).is_empty());
     }

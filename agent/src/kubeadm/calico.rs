@@ -1,11 +1,14 @@
 //! Makes Calico use the node's address. By itself it takes the first address that it finds, which may be the virtual IP.
 
 use super::addon_edits;
-use crate::json::{Verbatim, lenient_structs};
-use crate::kubernetes::api::Api;
 use crate::kubernetes::health::workload::Workload;
-use crate::kubernetes::types::{Container, EnvSource, WorkloadObject};
+use crate::kubernetes::prelude::*;
+use k8s_openapi::api::apps::v1::DaemonSet;
+use k8s_openapi::api::core::v1::Container;
+use k8s_openapi::api::core::v1::EnvFromSource;
+use kube::api::{ApiResource, DynamicObject, GroupVersionKind};
 use quorate_proto::v1::Problem;
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 const CONTAINER: &str = "calico-node";
@@ -16,14 +19,31 @@ const VARIABLES: [(&str, &str); 2] = [
 ];
 const METHOD: &str = "kubernetes-internal-ip";
 /// The operator reads only the Installation with this name.
-const INSTALLATION: &str = "/apis/operator.tigera.io/v1/installations/default";
+const INSTALLATION: &str = "default";
 const DETECTION: &str = "nodeAddressAutodetectionV4";
 
-lenient_structs! {
-    struct InstallationSpec { cni: Cni, kubernetes_provider: String, calico_network: Network }
-    struct Cni { r#type: Option<String> }
-    struct Network { ip_pools: Option<Vec<Verbatim<Pool>>> }
-    struct Pool { cidr: String }
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct InstallationSpec {
+    cni: Option<Cni>,
+    kubernetes_provider: Option<String>,
+    calico_network: Option<Network>,
+}
+
+#[derive(Deserialize)]
+struct Cni {
+    r#type: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Network {
+    ip_pools: Option<Vec<Pool>>,
+}
+
+#[derive(Deserialize)]
+struct Pool {
+    cidr: String,
 }
 
 fn is_calico(container: &Container) -> bool {
@@ -31,19 +51,25 @@ fn is_calico(container: &Container) -> bool {
 }
 
 fn value<'a>(container: &'a Container, name: &str) -> Option<&'a str> {
-    let variable = container.env.iter().find(|variable| variable.name == name);
-    variable.map(|variable| variable.value.as_str())
+    let variable = items(&container.env)
+        .iter()
+        .find(|variable| variable.name == name);
+    variable.map(|variable| text(&variable.value))
 }
 
 /// The variables of the methods that Calico uses and that no one has chosen.
 fn open_methods(container: &Container) -> Vec<&'static str> {
     // Calico's own manifest reads the API server's address from this ConfigMap. Any other may have a method.
-    let is_usual =
-        |source: &Verbatim<EnvSource>| source.config_map_ref.name == "kubernetes-services-endpoint";
+    let is_usual = |source: &EnvFromSource| {
+        source
+            .config_map_ref
+            .as_ref()
+            .is_some_and(|it| it.name == "kubernetes-services-endpoint")
+    };
     let open = VARIABLES.iter().filter(|(detection, method)| {
         value(container, detection) == Some("autodetect")
             && value(container, method).is_none()
-            && container.env_from.iter().all(is_usual)
+            && items(&container.env_from).iter().all(is_usual)
     });
     open.map(|(_, method)| *method).collect()
 }
@@ -53,12 +79,10 @@ fn set_variables(daemon_set: &mut Value) -> bool {
         return false;
     };
     let open = open_methods(&container);
-    let mut variables = container.env.clone();
-    variables.extend(
-        open.iter()
-            .map(|name| json!({"name": name, "value": METHOD}).into()),
-    );
-    json["env"] = json!(variables);
+    let variables = open
+        .iter()
+        .map(|name| json!({"name": name, "value": METHOD}));
+    addon_edits::add_variables(json, variables);
     !open.is_empty()
 }
 
@@ -68,9 +92,11 @@ fn detection_of(installation: &Value) -> &Value {
 
 /// Without an IPv4 pool, the setting would turn IPv4 on.
 fn suits_detection(spec: InstallationSpec) -> bool {
-    let pools = spec.calico_network.ip_pools;
-    spec.cni.r#type.is_none_or(|cni| cni == "Calico")
-        && spec.kubernetes_provider.is_empty()
+    let pools = spec.calico_network.and_then(|it| it.ip_pools);
+    spec.cni
+        .and_then(|it| it.r#type)
+        .is_none_or(|cni| cni == "Calico")
+        && text(&spec.kubernetes_provider).is_empty()
         && pools.is_none_or(|pools| pools.iter().any(|pool| pool.cidr.contains('.')))
 }
 
@@ -84,7 +110,7 @@ fn set_detection(installation: &mut Value) -> bool {
     let is_open = is_installation
         && is_editable
         && detection_of(installation).is_null()
-        && suits_detection(spec.clone().into());
+        && InstallationSpec::deserialize(spec).is_ok_and(suits_detection);
     if is_open {
         installation["spec"]["calicoNetwork"][DETECTION] = json!({"kubernetes": "NodeInternalIP"});
     }
@@ -93,15 +119,13 @@ fn set_detection(installation: &mut Value) -> bool {
 
 /// Whether a Calico runs that finds its address in another way, which may have been set by hand. The method could move it to another
 /// network, one node after the other.
-pub fn runs_without_method(daemon_sets: &[WorkloadObject]) -> bool {
+pub fn runs_without_method(daemon_sets: &[DaemonSet]) -> bool {
     let is_pinned = |container: &Container| {
         let mut methods = VARIABLES.iter().map(|(_, method)| value(container, method));
         methods.any(|method| method == Some(METHOD)) && open_methods(container).is_empty()
     };
-    let mut containers = daemon_sets
-        .iter()
-        .flat_map(|daemon_set| &daemon_set.spec.template.spec.containers);
-    containers.any(|container| is_calico(container) && !is_pinned(container))
+    addon_edits::containers(daemon_sets)
+        .any(|container| is_calico(container) && !is_pinned(container))
 }
 
 pub fn in_manifest(yaml: &str) -> String {
@@ -115,29 +139,39 @@ pub fn in_manifest(yaml: &str) -> String {
 }
 
 /// `objects` are those of the release, as [`in_manifest`] has left them.
-pub async fn in_release(api: &mut Api, objects: &[Value]) -> Result<(), Problem> {
-    addon_edits::in_daemon_sets(api, &Workload::all_of(objects), set_variables).await?;
+pub async fn in_release(client: &Client, objects: &[Value]) -> Result<(), Problem> {
+    addon_edits::in_daemon_sets(client, &Workload::all_of(objects), set_variables).await?;
     let mut wanted = objects.iter().map(detection_of);
     let Some(wanted) = wanted.find(|detection| detection.is_object()) else {
         return Ok(());
     };
     // The operator refuses two methods. It may have written its default, and the chart may have got a method after quorate's.
-    let patch = |live: &Value| {
+    let patch = |live: &DynamicObject| {
         let mut detection = wanted.clone();
         for unasked in ["firstFound", "kubernetes"] {
             detection[unasked] = wanted[unasked].clone();
         }
         let patch = json!({"spec": {"calicoNetwork": {DETECTION: detection}}});
-        Ok((detection_of(live) != wanted).then_some(patch))
+        Ok((detection_of(&live.data) != wanted).then_some(patch))
     };
-    api.update(INSTALLATION, patch).await.map(drop)
+    let kind = ApiResource::from_gvk(&GroupVersionKind::gvk(
+        "operator.tigera.io",
+        "v1",
+        "Installation",
+    ));
+    Api::all_with(client.clone(), &kind)
+        .update(INSTALLATION, patch)
+        .await
+        .map(drop)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::kubernetes::testing;
     use crate::kubernetes::testing::FakeApi;
 
+    const PATH: &str = "/apis/operator.tigera.io/v1/installations/default";
     const DETECTS: &str = "{name: IP, value: autodetect}";
     const USUAL: &str = "kubernetes-services-endpoint";
 
@@ -166,13 +200,13 @@ mod tests {
             variables[1],
             json!({"name": VARIABLES[0].1, "value": METHOD})
         );
-        assert!(runs_without_method(&[parsed(&before).into()]));
-        assert!(!runs_without_method(&[after.into()]));
+        assert!(runs_without_method(&[testing::object(parsed(&before))]));
+        assert!(!runs_without_method(&[testing::object(after)]));
         for method in ["first-found", "interface=eth1"] {
             let live = format!("{DETECTS}, {{name: {}, value: {method}}}", VARIABLES[0].1);
-            assert!(runs_without_method(&[
-                parsed(&daemon_set(&live, USUAL)).into()
-            ]));
+            assert!(runs_without_method(&[testing::object(parsed(
+                &daemon_set(&live, USUAL)
+            ))]));
         }
     }
 
@@ -183,7 +217,7 @@ mod tests {
         );
         let applied = in_manifest(&daemon_set(&variables, USUAL));
         assert!(applied.contains(VARIABLES[1].1), "{applied}");
-        assert!(!runs_without_method(&[parsed(&applied).into()]));
+        assert!(!runs_without_method(&[testing::object(parsed(&applied))]));
     }
 
     #[test]
@@ -205,17 +239,15 @@ mod tests {
     async fn the_method_replaces_the_default_that_the_operator_has_written() {
         let fake = FakeApi::start().await;
         let with_default = "calicoNetwork: {nodeAddressAutodetectionV4: {firstFound: true}}";
-        fake.put(INSTALLATION, parsed(&installation(with_default)));
+        fake.put(PATH, parsed(&installation(with_default)));
         let of_chart = parsed(&in_manifest(&installation("kubernetesProvider: ''")));
-        in_release(&mut fake.client(), &[of_chart]).await.unwrap();
-        let stored = fake.get(INSTALLATION);
+        in_release(&fake.kube(), &[of_chart]).await.unwrap();
+        let stored = fake.get(PATH);
         let detection = &stored["spec"]["calicoNetwork"][DETECTION];
         assert_eq!(*detection, json!({"kubernetes": "NodeInternalIP"}));
 
         let chosen = installation("calicoNetwork: {nodeAddressAutodetectionV4: {interface: eth1}}");
-        in_release(&mut fake.client(), &[parsed(&chosen)])
-            .await
-            .unwrap();
-        assert_eq!(fake.get(INSTALLATION)["spec"], parsed(&chosen)["spec"]);
+        in_release(&fake.kube(), &[parsed(&chosen)]).await.unwrap();
+        assert_eq!(fake.get(PATH)["spec"], parsed(&chosen)["spec"]);
     }
 }

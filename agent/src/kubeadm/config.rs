@@ -5,8 +5,10 @@ use super::{control_plane_role, reserved_memory};
 use crate::context::Context;
 use crate::kubernetes::objects::kubeadm_config::cert_sans;
 use crate::paths::Paths;
+use k8s_openapi::api::core::v1::Taint;
 use quorate_proto::kubeadm::{guard, ours};
 use quorate_proto::v1::{ClusterConfig, Defaults, MemberAddress, NodeConfig, Problem};
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 /// The documents of one node, ready for kubeadm.
@@ -215,9 +217,10 @@ impl Config {
     pub fn control_plane_taints(&self) -> Vec<Value> {
         let given = self.init["nodeRegistration"]["taints"].as_array().cloned();
         let mut taints = given.unwrap_or_else(|| vec![control_plane_role::default_taint()]);
-        taints.retain(|taint| {
-            !(self.worker && control_plane_role::is_default_taint(&taint.clone().into()))
-        });
+        let is_default = |it: &Value| {
+            Taint::deserialize(it).is_ok_and(|it| control_plane_role::is_default_taint(&it))
+        };
+        taints.retain(|taint| !(self.worker && is_default(taint)));
         taints
     }
 }

@@ -4,9 +4,10 @@
 use super::layout::STATIC_PODS;
 use crate::containerd::CONTROL_PLANE;
 use crate::host::files;
-use crate::json::from_yaml;
-use crate::kubernetes::types::Pod;
+use crate::json::parse_yaml;
+use crate::kubernetes::prelude::*;
 use crate::paths::Paths;
+use k8s_openapi::api::core::v1::Pod;
 use quorate_proto::v1::{Code, Problem};
 use std::path::PathBuf;
 
@@ -16,8 +17,10 @@ pub fn find(paths: &Paths) -> Vec<PathBuf> {
     names.retain(|it| !it.starts_with('.') && !STATIC_PODS.contains(&it.as_str()));
     let is_copy = |file: &PathBuf| {
         let text = files::read_text(file).unwrap_or_default();
-        let pod = from_yaml::<Pod>(&text).metadata;
-        pod.namespace == "kube-system" && CONTROL_PLANE.contains(&pod.name.as_str())
+        // The kubelet runs no file that does not parse.
+        parse_yaml::<Slim<Pod>>(&text).is_ok_and(|pod| {
+            pod.namespace_name() == "kube-system" && CONTROL_PLANE.contains(&pod.name())
+        })
     };
     names
         .iter()

@@ -4,19 +4,17 @@
 //! after a join or a boot, therefore sends its retries to nowhere too, and fails after 30 s. Once the kernel has forgotten the connection,
 //! the next retry is translated.
 
-use super::kubelet::kubelet_target;
 use super::layout::KUBELET_CONF;
 use crate::host::tool::Tool;
-use crate::kubernetes::api::Api;
-use crate::kubernetes::types::Service;
+use crate::kubernetes::prelude::*;
 use crate::paths::Paths;
 use crate::state::markers;
+use k8s_openapi::api::core::v1::Service;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
-const SERVICE: &str = "/api/v1/namespaces/default/services/kubernetes";
 /// How often to look whether the node has joined.
 const INTERVAL: Duration = Duration::from_secs(5);
 /// The pause between attempts, and the limit of each connection to the Service.
@@ -57,10 +55,10 @@ async fn reachable_service(paths: &Paths) -> SocketAddr {
 }
 
 async fn service_address(paths: &Paths) -> Option<SocketAddr> {
-    let mut api = Api::at(kubelet_target(paths)?);
-    let spec = api.get::<Service>(SERVICE).await.ok()??.spec;
-    let port = spec.ports.first()?.port?;
-    Some(SocketAddr::new(spec.cluster_ip.parse().ok()?, port))
+    let services = Api::<Service>::namespaced(client::kubelet(paths).ok()?, "default");
+    let spec = services.find("kubernetes").await.ok()??.spec?;
+    let port = items(&spec.ports).first()?.port.try_into().ok()?;
+    Some(SocketAddr::new(spec.cluster_ip?.parse().ok()?, port))
 }
 
 /// Deletes only the entries that are neither answered nor translated. `conntrack` runs in its own unit, because the daemon may not do that.

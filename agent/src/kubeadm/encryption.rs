@@ -1,7 +1,7 @@
 //! The API servers' encryption configuration. Its providers are a [`bundle`] with one key each, and one for Secrets in clear.
 
 use crate::host::{bundle, files};
-use crate::json::{array, from_bytes};
+use crate::json::array;
 use crate::paths::Paths;
 use crate::state::snapshot_store::SnapshotStore;
 use base64::Engine;
@@ -70,7 +70,9 @@ pub fn awaits_key(paths: &Paths) -> bool {
 }
 
 fn providers(folder: &Path) -> Result<Vec<Value>, Problem> {
-    let config: Value = from_bytes(&Zeroizing::new(files::read(&folder.join(FILE))?));
+    let bytes = Zeroizing::new(files::read(&folder.join(FILE))?);
+    // A file that is no JSON is refused like any other edit.
+    let config: Value = serde_json::from_slice(&bytes).unwrap_or_default();
     match array(&config["resources"]) {
         [only] if only["resources"] == json!(["secrets"]) => Ok(array(&only["providers"]).to_vec()),
         _ => Err(Problem::new(

@@ -2,7 +2,8 @@
 //! including manual edits.
 
 use crate::json::array;
-use crate::kubernetes::types::Pod;
+use crate::kubernetes::prelude::*;
+use k8s_openapi::api::core::v1::Pod;
 use quorate_proto::v1::{Code, MemberAddress, Problem};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
@@ -27,7 +28,7 @@ const MEMBERSHIP_FLAGS: [&str; 3] = [
 
 /// The name and peer URL of the manifest's member.
 pub fn local_member(manifest: &str) -> Result<MemberAddress, Problem> {
-    let pod = parse(manifest)?.into();
+    let pod = read(manifest)?;
     let own = value(&pod, "--name=").zip(value(&pod, "--initial-advertise-peer-urls="));
     let (name, peer_url) =
         own.ok_or_else(|| malformed("--name or --initial-advertise-peer-urls is not set"))?;
@@ -36,26 +37,26 @@ pub fn local_member(manifest: &str) -> Result<MemberAddress, Problem> {
 
 /// The member's data directory.
 pub fn data_dir(manifest: &str) -> Result<String, Problem> {
-    let data = value(&parse(manifest)?.into(), "--data-dir=");
+    let data = value(&read(manifest)?, "--data-dir=");
     data.ok_or_else(|| malformed("--data-dir is not set"))
 }
 
 /// The host path of `--wal-dir`. `None` if the flag is not set, or if the directory is not on a hostPath volume and so is ephemeral.
 pub fn wal_dir(manifest: &str) -> Option<String> {
-    let pod = Pod::from(parse(manifest).ok()?);
+    let pod = read(manifest).ok()?;
     host_path(&pod, Path::new(&value(&pod, "--wal-dir=")?))
 }
 
 /// Where a path of the pod's first container is on the host, if a volume has it.
 pub fn host_path(pod: &Pod, inside: &Path) -> Option<String> {
-    let mounts = pod.spec.containers.first()?.volume_mounts.iter();
+    let mounts = items(&pod.first_container()?.volume_mounts).iter();
     let holding = mounts.filter_map(|mount| {
-        let rest = inside.strip_prefix(mount.mount_path.as_ref()?);
+        let rest = inside.strip_prefix(&mount.mount_path);
         Some((mount, rest.ok()?))
     });
     let (mount, rest) = holding.min_by_key(|(_, rest)| rest.components().count())?;
-    let volume = pod.spec.volumes.iter().find(|it| it.name == mount.name)?;
-    let folder = Path::new(&volume.host_path.as_ref()?.path).join(&mount.sub_path);
+    let volume = pod.volumes().iter().find(|it| it.name == mount.name)?;
+    let folder = Path::new(&volume.host_path.as_ref()?.path).join(text(&mount.sub_path));
     Some(
         PathBuf::from_iter(folder.join(rest).components())
             .display()
@@ -125,10 +126,16 @@ pub fn is_forced(manifest: &str) -> bool {
 
 /// The etcd image, which also contains etcd's tools.
 pub fn image(manifest: &str) -> Result<String, Problem> {
-    let image = Pod::from(parse(manifest)?).image().map(str::to_owned);
+    let image = read(manifest)?.image().map(str::to_owned);
     image.ok_or_else(|| malformed("its first container has no image"))
 }
 
+/// Reads the manifest of any static pod.
+pub fn read(manifest: &str) -> Result<Pod, Problem> {
+    serde_json::from_value(parse(manifest)?).map_err(|_| malformed("a field has the wrong type"))
+}
+
+/// Like [`read`], for a manifest that is edited.
 pub fn parse(manifest: &str) -> Result<Value, Problem> {
     let pod: Value = quorate_proto::yaml::from_str(manifest)
         .map_err(|error| malformed(&crate::json::yaml_error(&error)))?;

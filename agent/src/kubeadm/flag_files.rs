@@ -5,9 +5,10 @@ use super::layout::{KUBECONFIGS, STATIC_PODS, SUPER_ADMIN};
 use super::{etcd_manifest, pki};
 use crate::context::{Context, malformed};
 use crate::host::files;
-use crate::kubernetes::types::Pod;
+use crate::kubernetes::prelude::*;
 use crate::paths::Paths;
 use crate::state::restored_keys;
+use k8s_openapi::api::core::v1::Pod;
 use quorate_proto::kubeadm::encryption;
 use quorate_proto::v1::{Code, FlagFile, FlagFileKind, Problem};
 use sha2::{Digest, Sha256};
@@ -84,7 +85,7 @@ pub fn collect(paths: &Paths) -> Result<Vec<FlagFile>, Problem> {
 
 pub fn static_pod(paths: &Paths, name: &str) -> Result<Pod, Problem> {
     let file = paths.manifests().join(name);
-    let pod = etcd_manifest::parse(&files::read_text(&file)?).map(Pod::from);
+    let pod = etcd_manifest::read(&files::read_text(&file)?);
     pod.map_err(|_| {
         Problem::new(Code::Manifest, "the static pod's manifest is no valid Pod")
             .at(paths.on_host(&file))
@@ -97,10 +98,14 @@ pub fn static_pod(paths: &Paths, name: &str) -> Result<Pod, Problem> {
 fn named(pod: &Pod) -> VecDeque<(String, PathBuf)> {
     let mut found = VecDeque::new();
     let mut flag = "";
-    let Some(container) = pod.spec.containers.first() else {
+    let Some(container) = pod.first_container() else {
         return found;
     };
-    for argument in container.command.iter().chain(&container.args).skip(1) {
+    for argument in items(&container.command)
+        .iter()
+        .chain(items(&container.args))
+        .skip(1)
+    {
         let mut value = argument.as_str();
         if let Some(rest) = value.strip_prefix("--") {
             (flag, value) = rest.split_once('=').unwrap_or((rest, ""));
@@ -111,20 +116,15 @@ fn named(pod: &Pod) -> VecDeque<(String, PathBuf)> {
             false => found.extend(words(value).chain([value]).map(entry)),
         }
     }
-    let required = container.volume_mounts.iter().filter(|mount| {
+    let required = items(&container.volume_mounts).iter().filter(|mount| {
         let volume = pod
-            .spec
-            .volumes
+            .volumes()
             .iter()
             .find(|volume| volume.name == mount.name);
         let source = volume.and_then(|volume| volume.host_path.as_ref());
-        source.is_some_and(|source| !source.r#type.ends_with("OrCreate"))
+        source.is_some_and(|source| !text(&source.type_).ends_with("OrCreate"))
     });
-    found.extend(
-        required
-            .flat_map(|mount| &mount.mount_path)
-            .map(|path| (String::new(), PathBuf::from(path))),
-    );
+    found.extend(required.map(|mount| (String::new(), PathBuf::from(&mount.mount_path))));
     found
 }
 

@@ -6,10 +6,12 @@
 pub mod node;
 
 use super::addon_edits;
-use crate::json::Verbatim;
-use crate::kubernetes::api::Api;
+use crate::json::array;
 use crate::kubernetes::health::workload::Workload;
-use crate::kubernetes::types::{Container, EnvVar, WorkloadObject};
+use crate::kubernetes::prelude::*;
+use k8s_openapi::api::apps::v1::DaemonSet;
+use k8s_openapi::api::core::v1::{Container, EnvVar};
+use k8s_openapi::api::core::v1::{EnvVarSource, ObjectFieldSelector};
 use quorate_proto::v1::Problem;
 use serde_json::{Value, json};
 
@@ -19,12 +21,26 @@ const PROGRAM: &str = "flanneld";
 /// flanneld reads each flag also from a variable. `--iface` takes an interface's name or address.
 const VARIABLE: &str = "FLANNELD_IFACE";
 
-fn variable() -> Verbatim<EnvVar> {
-    json!({"name": VARIABLE, "valueFrom": {"fieldRef": {"apiVersion": "v1", "fieldPath": "status.hostIP"}}}).into()
+fn variable() -> EnvVar {
+    let field = ObjectFieldSelector {
+        api_version: Some("v1".to_owned()),
+        field_path: "status.hostIP".to_owned(),
+    };
+    let source = EnvVarSource {
+        field_ref: Some(field),
+        ..EnvVarSource::default()
+    };
+    EnvVar {
+        name: VARIABLE.to_owned(),
+        value: None,
+        value_from: Some(source),
+    }
 }
 
 fn words(container: &Container) -> impl Iterator<Item = &str> {
-    let all = container.command.iter().chain(&container.args);
+    let all = items(&container.command)
+        .iter()
+        .chain(items(&container.args));
     all.flat_map(|it| it.split_whitespace())
 }
 
@@ -38,13 +54,13 @@ fn has_own_choice(container: &Container) -> bool {
         let name = it.trim_start_matches('-');
         name != it && (name.starts_with("iface") || name.starts_with("public-ip"))
     };
-    let is_variable = |it: &Verbatim<EnvVar>| {
+    let is_variable = |it: &EnvVar| {
         let name = &it.name;
         (name.starts_with(VARIABLE) || name.starts_with("FLANNELD_PUBLIC_IP")) && *it != variable()
     };
     words(container).any(is_flag)
-        || container.env.iter().any(is_variable)
-        || !container.env_from.is_empty()
+        || items(&container.env).iter().any(is_variable)
+        || !items(&container.env_from).is_empty()
 }
 
 /// Adds the variable to a DaemonSet, or takes it away if the user has made a choice since. Returns whether it changed.
@@ -52,22 +68,28 @@ fn set_variable(daemon_set: &mut Value) -> bool {
     let Some((container, json)) = addon_edits::container(daemon_set, runs_flannel) else {
         return false;
     };
-    let mut variables = container.env.clone();
-    match (variables.contains(&variable()), has_own_choice(&container)) {
-        (false, false) => variables.push(variable()),
-        (true, true) => variables.retain(|it| *it != variable()),
+    let own = json!(variable());
+    match (
+        items(&container.env).contains(&variable()),
+        has_own_choice(&container),
+    ) {
+        (false, false) => addon_edits::add_variables(json, [own].into_iter()),
+        (true, true) => {
+            json["env"] = array(&json["env"])
+                .iter()
+                .filter(|it| **it != own)
+                .cloned()
+                .collect()
+        }
         (true, false) | (false, true) => return false,
     }
-    json["env"] = json!(variables);
     true
 }
 
 /// Whether a Flannel runs that has chosen its interface by itself. The variable could move it to another network, one node after the other.
-pub fn runs_without_variable(daemon_sets: &[WorkloadObject]) -> bool {
-    let mut containers = daemon_sets
-        .iter()
-        .flat_map(|it| &it.spec.template.spec.containers);
-    containers.any(|it| runs_flannel(it) && !has_own_choice(it) && !it.env.contains(&variable()))
+pub fn runs_without_variable(daemon_sets: &[DaemonSet]) -> bool {
+    addon_edits::containers(daemon_sets)
+        .any(|it| runs_flannel(it) && !has_own_choice(it) && !items(&it.env).contains(&variable()))
 }
 
 /// The manifest with the variable in Flannel's DaemonSet.
@@ -77,15 +99,17 @@ pub fn in_manifest(yaml: &str) -> String {
 }
 
 /// Changes the DaemonSet that a chart has just created, while its first pods are still being set up.
-pub async fn in_release(api: &mut Api, workloads: &[Workload]) -> Result<(), Problem> {
-    addon_edits::in_daemon_sets(api, workloads, set_variable).await
+pub async fn in_release(client: &Client, workloads: &[Workload]) -> Result<(), Problem> {
+    addon_edits::in_daemon_sets(client, workloads, set_variable).await
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::kubernetes::testing;
     use crate::kubernetes::testing::FakeApi;
 
+    const PATH: &str = "/apis/apps/v1/namespaces/default/daemonsets/flannel";
     const OTHER: &str = "---\nkind: ConfigMap # flanneld reads it\ndata: {a: 'yes'}\n";
 
     fn daemon_set(more: &str) -> String {
@@ -135,14 +159,14 @@ mod tests {
             (in_manifest(&daemon_set("")), false),
         ] {
             let object: Value = quorate_proto::yaml::from_str(&yaml).unwrap();
-            assert_eq!(runs_without_variable(&[object.into()]), expected);
+            assert_eq!(runs_without_variable(&[testing::object(object)]), expected);
         }
     }
 
     #[tokio::test]
     async fn a_release_has_the_variable_until_the_user_chooses() {
         let fake = FakeApi::start().await;
-        let mut api = fake.client();
+
         let mut object: Value = quorate_proto::yaml::from_str(&daemon_set("")).unwrap();
         let workloads = Vec::from_iter(Workload::from_object(&object));
         for (flag, expected) in [
@@ -150,9 +174,9 @@ mod tests {
             ("--iface-regex=eth.", json!([])),
         ] {
             object["spec"]["template"]["spec"]["containers"][0]["args"] = json!([flag]);
-            fake.put(&workloads[0].path(), object);
-            in_release(&mut api, &workloads).await.unwrap();
-            object = fake.get(&workloads[0].path());
+            fake.put(PATH, object);
+            in_release(&fake.kube(), &workloads).await.unwrap();
+            object = fake.get(PATH);
             assert_eq!(
                 object["spec"]["template"]["spec"]["containers"][0]["env"],
                 expected

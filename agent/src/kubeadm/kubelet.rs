@@ -9,7 +9,7 @@ use super::layout::{KUBECONFIGS, SUPER_ADMIN};
 use super::trust;
 use crate::context::Context;
 use crate::host::{bundle, files, key_pair, service};
-use crate::kubernetes::api;
+use crate::kubernetes::client;
 use crate::kubernetes::kubeconfig::{Kubeconfig, with_pair_file, with_server};
 use crate::net::http::Target;
 use crate::paths::{KUBELET, Paths};
@@ -162,7 +162,7 @@ pub fn node_name(paths: &Paths) -> Option<String> {
 
 /// The kubelet's API server and client credentials. `None` until kubelet.conf is usable.
 pub fn kubelet_target(paths: &Paths) -> Option<Target> {
-    api::kubelet_target(paths).ok()
+    client::kubelet_target(paths).ok()
 }
 
 #[cfg(test)]

@@ -1,17 +1,17 @@
 //! Records which components must restart because their kubeconfig has changed, and restarts them. The record is written before the file
 //! changes, so the next order completes an interrupted restart.
 
-use super::kubelet::{UNIT, kubelet_target};
+use super::kubelet::UNIT;
 use super::layout::KUBELET_CONF;
 use super::pod_readiness::ReadyPods;
 use super::static_pod::{self, Component};
 use super::wait::{self, until};
 use crate::context::Context;
 use crate::host::{files, service};
-use crate::json::from_bytes;
 use crate::kubernetes::objects::nodes;
-use crate::kubernetes::types::Lease;
-use crate::net::http::{Call, Connection};
+use crate::kubernetes::prelude::*;
+use k8s_openapi::api::coordination::v1::Lease;
+
 use crate::paths::Paths;
 use jiff::Timestamp;
 use quorate_proto::v1::{Code, Problem};
@@ -114,43 +114,34 @@ async fn restart_and_await_lease(context: &Context) -> Result<(), Problem> {
 
 /// Waits for a Lease renewal. It uses the kubelet's own kubeconfig, and so tests the endpoint that the kubelet uses.
 async fn wait_for_renewal(context: &Context, since: Timestamp) -> Result<(), Problem> {
-    let paths = &context.paths;
-    let path = nodes::lease_path(&context.node()?.name);
-    until(
-        context,
-        "the kubelet to reach kube-apiserver",
-        RENEWAL_TIMEOUT,
-        async || {
-            let target = kubelet_target(paths).ok_or_else(|| {
-                Problem::new(Code::Kubeconfig, "the kubelet's kubeconfig is missing or invalid")
-                    .at(paths.kubernetes(KUBELET_CONF).display().to_string())
-            })?;
-            let mut connection = Connection::open(&target, REQUEST_TIMEOUT).await?;
-            let answer = connection.call(Call::get(&path), REQUEST_TIMEOUT).await?;
-            let lease = from_bytes(&answer.body);
-            match answer.success() && is_newer(&lease, since) {
-                true => Ok(()),
-                false => Err(Problem::new(
-                    Code::LeaseNotRenewed,
-                    format!(
-                        "the kubelet has not renewed its Lease since it restarted (reading the Lease returned HTTP {})",
-                        answer.status
-                    ),
-                )
-                .at(target.url())),
-            }
-        },
-    )
+    let name = &context.node()?.name;
+    let what = "the kubelet to reach kube-apiserver";
+    until(context, what, RENEWAL_TIMEOUT, async || {
+        let target = client::kubelet_target(&context.paths)?;
+        let url = target.url();
+        let lease = nodes::leases(&client::connect(target, REQUEST_TIMEOUT)?)
+            .find(name)
+            .await?;
+        match lease.is_some_and(|lease| is_newer(&lease, since)) {
+            true => Ok(()),
+            false => Err(Problem::new(
+                Code::LeaseNotRenewed,
+                "the kubelet has not renewed its Lease since it restarted",
+            )
+            .at(url)),
+        }
+    })
     .await
 }
 
 fn is_newer(lease: &Lease, since: Timestamp) -> bool {
-    lease.spec.renew_time > Some(since)
+    lease.spec.as_ref().and_then(|it| it.renew_time.timestamp()) > Some(since)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::kubernetes::testing;
     use crate::testing::temp_root::temp_context;
     use serde_json::json;
 
@@ -182,7 +173,7 @@ mod tests {
             (json!(null), false),
         ] {
             let lease = json!({"spec": {"renewTime": time}});
-            assert_eq!(is_newer(&lease.into(), since), newer, "{time}");
+            assert_eq!(is_newer(&testing::object(lease), since), newer, "{time}");
         }
     }
 }

@@ -5,9 +5,9 @@
 
 use super::wait::{ready_if, until};
 use crate::context::Context;
-use crate::kubernetes::api::{Api, kubelet_target};
-use crate::kubernetes::objects::nodes::pods_path;
-use crate::kubernetes::types::{Pod, Probe};
+use crate::kubernetes::objects::pods::{self, probe_period};
+use crate::kubernetes::prelude::*;
+use k8s_openapi::api::core::v1::{Pod, Probe};
 use quorate_proto::v1::Problem;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -38,7 +38,7 @@ impl ReadyPods {
     fn unknown() -> Self {
         ReadyPods {
             uids: BTreeSet::new(),
-            longest_period: Probe::default().period(),
+            longest_period: probe_period(&Probe::default()),
         }
     }
 
@@ -46,7 +46,7 @@ impl ReadyPods {
         let mut found = ReadyPods::default();
         for pod in pods.iter().filter(|it| it.is_ready() && may_serve(it)) {
             if let Some(period) = longest_period(pod) {
-                found.uids.insert(pod.metadata.uid.clone());
+                found.uids.insert(pod.uid_str().to_owned());
                 found.longest_period = found.longest_period.max(period.min(MAX_PERIOD));
             }
         }
@@ -75,38 +75,43 @@ impl ReadyPods {
     }
 
     fn unready(&self, pods: &[Pod]) -> Vec<String> {
-        let was_ready = |pod: &&Pod| self.uids.contains(&pod.metadata.uid);
+        let was_ready = |pod: &&Pod| self.uids.contains(pod.uid_str());
         let remaining = pods.iter().filter(was_ready).filter(|it| may_serve(it));
         let unready = remaining.filter(|pod| !pod.is_ready());
-        unready.map(|pod| pod.metadata.qualified_name()).collect()
+        unready.map(|pod| pod.qualified_name()).collect()
     }
 }
 
 async fn list(context: &Context) -> Result<Vec<Pod>, Problem> {
-    let mut api = Api::at(kubelet_target(&context.paths)?).with_timeout(REQUEST_TIMEOUT);
-    api.list(&pods_path(&context.node()?.name)).await
+    let client = client::connect(client::kubelet_target(&context.paths)?, REQUEST_TIMEOUT)?;
+    pods::of_node(&client, &context.node()?.name).await
 }
 
 /// The control plane's static pods are probed directly, and get no clients through their readiness.
 fn may_serve(pod: &Pod) -> bool {
-    !pod.is_static() && !pod.metadata.is_terminating() && !pod.has_finished()
+    !pod.is_static() && !pod.is_terminating() && !pod.has_finished()
 }
 
 fn longest_period(pod: &Pod) -> Option<Duration> {
-    let containers = pod.spec.containers.iter().chain(&pod.spec.init_containers);
+    let containers = pod
+        .spec()
+        .containers
+        .iter()
+        .chain(items(&pod.spec().init_containers));
     let probes = containers.flat_map(|it| [&it.readiness_probe, &it.startup_probe]);
-    probes.flatten().map(Probe::period).max()
+    probes.flatten().map(probe_period).max()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::kubernetes::testing;
     use crate::testing::temp_root::temp_context;
     use serde_json::{Value, json};
 
     fn pod(name: &str, is_ready: bool, container: Value) -> Pod {
         let status = if is_ready { "True" } else { "False" };
-        Pod::from(json!({
+        testing::object::<Pod>(json!({
             "metadata": {"namespace": "shop", "name": name, "uid": name},
             "spec": {"containers": [container]},
             "status": {"conditions": [{"type": "Ready", "status": status}]},
@@ -121,7 +126,7 @@ mod tests {
     fn the_slowest_probe_of_a_ready_pod_sets_the_wait() {
         let mut of_control_plane = pod("etcd", true, probed_every(20));
         of_control_plane.metadata =
-            json!({"annotations": {"kubernetes.io/config.mirror": "x"}}).into();
+            testing::object(json!({"annotations": {"kubernetes.io/config.mirror": "x"}}));
         for (other, seconds) in [
             (pod("b", true, json!({})), 2),
             (pod("b", true, json!({"livenessProbe": {}})), 2),
@@ -152,7 +157,7 @@ mod tests {
         let before = ["flips", "stays", "leaves", "is-deleted"].map(|name| with(name, true));
         let found = ReadyPods::among(&[before.as_slice(), &[with("broken", false)]].concat());
         let mut leaves = with("leaves", false);
-        leaves.metadata.deletion_timestamp = Some("2027-01-01T00:00:00Z".to_owned());
+        leaves.metadata.deletion_timestamp = testing::object(json!("2027-01-01T00:00:00Z"));
         let after = [
             with("flips", false),
             with("stays", true),

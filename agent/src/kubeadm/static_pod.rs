@@ -7,8 +7,9 @@
 use super::wait::until_started;
 use crate::context::Context;
 use crate::host::files;
-use crate::kubernetes::api::Api;
-use crate::kubernetes::types::Pod;
+use crate::kubernetes::objects::in_system;
+use crate::kubernetes::prelude::*;
+use k8s_openapi::api::core::v1::Pod;
 use quorate_proto::v1::{Code, Problem};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
@@ -83,27 +84,30 @@ async fn wait_ready(
     checksum: &str,
 ) -> Result<(), Problem> {
     let node = &context.node()?.name;
-    let path = format!(
-        "/api/v1/namespaces/kube-system/pods/{}-{node}",
-        component.name()
-    );
-    let mut api = Api::new(&context.paths)?;
-    until_started(context, component.name(), &[component.name()], async || {
-        let pod = api.get_or_empty(&path).await?;
-        match is_ready(&pod, checksum) {
+    let name = format!("{}-{node}", component.name());
+    let pods = in_system::<Pod>(&client::admin(&context.paths)?);
+    until_started(
+        context,
+        component.name(),
+        &[component.name()],
+        async || match pods
+            .find(&name)
+            .await?
+            .is_some_and(|pod| is_ready(&pod, checksum))
+        {
             true => Ok(()),
             false => Err(Problem::new(
                 Code::StaticPodNotReady,
                 "the pod is not ready with its new kubeconfig yet",
             )
-            .at(&path)),
-        }
-    })
+            .at(pods.path(&name))),
+        },
+    )
     .await
 }
 
 fn is_ready(pod: &Pod, checksum: &str) -> bool {
-    pod.is_ready() && pod.metadata.annotations.get(ANNOTATION) == Some(checksum)
+    pod.is_ready() && pod.annotation(ANNOTATION) == Some(checksum)
 }
 
 fn checksum(kubeconfig: &[u8]) -> String {
@@ -135,6 +139,7 @@ fn annotated(manifest: &str, checksum: &str) -> Result<Option<String>, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::kubernetes::testing;
 
     const MANIFEST: &str = "apiVersion: v1
 kind: Pod
@@ -172,9 +177,8 @@ status: {}
     #[test]
     fn a_pod_is_ready_only_with_the_current_kubeconfig() {
         let pod = |checksum: &str, ready: &str| {
-            json!({"metadata": {"annotations": {ANNOTATION: checksum}},
-                "status": {"conditions": [{"type": "Ready", "status": ready}]}})
-            .into()
+            testing::object::<Pod>(json!({"metadata": {"annotations": {ANNOTATION: checksum}},
+                "status": {"conditions": [{"type": "Ready", "status": ready}]}}))
         };
         assert!(is_ready(&pod("abc", "True"), "abc"));
         assert!(!is_ready(&pod("abc", "False"), "abc"));

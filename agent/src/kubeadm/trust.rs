@@ -2,11 +2,13 @@
 
 use crate::context::Context;
 use crate::host::{bundle, files, flags};
-use crate::kubernetes::api::Api;
 use crate::kubernetes::kubeconfig::with_ca;
 use crate::kubernetes::objects::cluster_info;
-use crate::kubernetes::types::ConfigMap;
+use crate::kubernetes::objects::config_value;
+use crate::kubernetes::objects::in_system;
+use crate::kubernetes::prelude::*;
 use crate::paths::Paths;
+use k8s_openapi::api::core::v1::ConfigMap;
 use quorate_proto::kubeadm::ours::CERTIFICATES;
 use quorate_proto::v1::Problem;
 use serde_json::json;
@@ -17,8 +19,7 @@ use zeroize::Zeroizing;
 /// The CA that signs, alone. The controller manager exits if it is given a bundle for that.
 pub const SIGNER: &str = "quorate-ca-signer.crt";
 /// Aggregated API servers take their client CAs from it. The API servers add to it, and remove only CAs that have expired.
-const AUTHENTICATION: &str =
-    "/api/v1/namespaces/kube-system/configmaps/extension-apiserver-authentication";
+const AUTHENTICATION: &str = "extension-apiserver-authentication";
 
 fn signing_flag(file: &str) -> String {
     format!("--cluster-signing-cert-file={CERTIFICATES}/{file}")
@@ -56,13 +57,14 @@ pub fn embed(paths: &Paths, kubeconfig: &Path) -> Result<(), Problem> {
 }
 
 /// Makes joining nodes and aggregated API servers trust this node's CAs, and no others.
-pub async fn publish(context: &Context, api: &mut Api) -> Result<(), Problem> {
+pub async fn publish(context: &Context, client: &Client) -> Result<(), Problem> {
     let paths = &context.paths;
     let cas = files::read_text(&paths.pki().join("ca.crt"))?;
-    api.update(cluster_info::PATH, |it| {
-        Ok(cluster_info::ca_patch(it, &cas))
-    })
-    .await?;
+    cluster_info::api(client)
+        .update(cluster_info::NAME, |it| {
+            Ok(cluster_info::ca_patch(it, &cas))
+        })
+        .await?;
 
     let manifest = files::read_text(&paths.manifest("kube-apiserver.yaml"))?;
     // The keys are named like the flags.
@@ -76,13 +78,10 @@ pub async fn publish(context: &Context, api: &mut Api) -> Result<(), Problem> {
             continue;
         };
         let patch = |it: &ConfigMap| {
-            let differs = !is_same(it.data.text(key), &cas);
-            Ok(differs.then(|| {
-                it.metadata
-                    .unless_changed(json!({"data": {key: cas.concat()}}))
-            }))
+            let differs = !is_same(config_value(it, key).unwrap_or_default(), &cas);
+            Ok(differs.then(|| it.unless_changed(json!({"data": {key: cas.concat()}}))))
         };
-        api.update(AUTHENTICATION, patch).await?;
+        in_system(client).update(AUTHENTICATION, patch).await?;
     }
     Ok(())
 }

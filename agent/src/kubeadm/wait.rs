@@ -4,10 +4,10 @@ use super::crash_loop::{self, API_SERVER, ETCD};
 use super::kubelet::SERVING;
 use crate::context::Context;
 use crate::host::kubelet_settings;
-use crate::kubernetes::api::{self, Api};
 use crate::kubernetes::kubelet_probe::kubelet_health;
-use crate::kubernetes::objects::nodes::node_path;
-use crate::kubernetes::types::Node;
+use crate::kubernetes::prelude::*;
+use k8s_openapi::api::core::v1::Node;
+
 use crate::net::forward;
 use crate::net::http::{Call, Connection, Response, Target};
 use quorate_proto::v1::{Code, Problem};
@@ -67,7 +67,7 @@ pub async fn until_started<T>(
 
 /// Waits until this node's API server reports that it is ready, and then lets it have its own connections again.
 pub async fn api_ready(context: &Context) -> Result<(), Problem> {
-    let target = api::target(&context.paths)?;
+    let target = client::admin_target(&context.paths)?;
     let what = "kube-apiserver on this node to become ready";
     until_started(context, what, &[ETCD, API_SERVER], async || {
         let answer = readyz(&target).await?;
@@ -83,7 +83,7 @@ pub async fn api_ready(context: &Context) -> Result<(), Problem> {
 
 /// Waits until this node's API server responds, even if it is not ready.
 pub async fn api_responding(context: &Context) -> Result<(), Problem> {
-    let target = api::target(&context.paths)?;
+    let target = client::admin_target(&context.paths)?;
     let what = "kube-apiserver on this node to respond";
     until_started(context, what, &[ETCD, API_SERVER], async || {
         readyz(&target).await.map(drop)
@@ -98,8 +98,8 @@ async fn readyz(target: &Target) -> Result<Response, Problem> {
 
 /// Waits until the kubelet has registered this node.
 pub async fn registered(context: &Context) -> Result<Node, Problem> {
-    let path = node_path(&context.node()?.name);
-    let mut api = Api::new(&context.paths)?;
+    let name = &context.node()?.name;
+    let nodes = Api::<Node>::all(client::admin(&context.paths)?);
     // Older releases of kubeadm point a control plane's kubelet to the endpoint.
     let what = match context.has_external_balancer() && !context.cluster()?.node_local {
         true => {
@@ -108,8 +108,10 @@ pub async fn registered(context: &Context) -> Result<Node, Problem> {
         false => "the kubelet to register its node",
     };
     until_started(context, what, &[ETCD, API_SERVER], async || {
-        let node = api.get(&path).await?;
-        node.ok_or_else(|| Problem::new(Code::NotReady, "the Node object does not exist").at(&path))
+        let node = nodes.find(name).await?;
+        node.ok_or_else(|| {
+            Problem::new(Code::NotReady, "the Node object does not exist").at(nodes.path(name))
+        })
     })
     .await
 }

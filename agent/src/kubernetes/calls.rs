@@ -1,6 +1,6 @@
 //! The calls that [`kube::Api`] lacks. Each returns a [`Problem`] that names its object.
 
-use super::client::{problem, unless};
+use super::client::{problem, status, unless};
 use kube::api::{
     DeleteParams, GetParams, ListParams, Patch, PatchParams, PostParams, Request, Resource,
 };
@@ -52,6 +52,16 @@ pub trait ApiExt<K> {
     async fn create_if_absent(&self, object: &K) -> Result<Option<K>, Problem>
     where
         K: Serialize;
+
+    /// Like [`ApiExt::create_if_absent`], and sends the fields that `K` does not have too.
+    async fn create_from(&self, object: &Value) -> Result<Option<K>, Problem>;
+
+    /// Like [`ApiExt::create_from`], and tells a refusal, whose message it returns, from a failure of the server.
+    async fn try_create(
+        &self,
+        params: &PostParams,
+        object: &Value,
+    ) -> Result<Result<Option<K>, String>, Problem>;
 
     /// Applies a merge patch to an object that must exist. Returns `None` on a conflict.
     async fn merge(&self, name: &str, patch: &Value) -> Result<Option<K>, Problem>;
@@ -125,6 +135,24 @@ impl<K: Resource + Clone + DeserializeOwned + Debug> ApiExt<K> for Api<K> {
         unless(&[CONFLICT], created).map_err(at(self.resource_url()))
     }
 
+    async fn create_from(&self, object: &Value) -> Result<Option<K>, Problem> {
+        let created = post(self, &PostParams::default(), object).await;
+        unless(&[CONFLICT], created).map_err(at(self.resource_url()))
+    }
+
+    async fn try_create(
+        &self,
+        params: &PostParams,
+        object: &Value,
+    ) -> Result<Result<Option<K>, String>, Problem> {
+        let created = post(self, params, object).await;
+        let is_refusal = matches!(created.as_ref().err().and_then(status), Some(400..500));
+        match unless(&[CONFLICT], created) {
+            Err(problem) if is_refusal => Ok(Err(problem.what)),
+            other => other.map(Ok).map_err(at(self.resource_url())),
+        }
+    }
+
     async fn merge(&self, name: &str, patch: &Value) -> Result<Option<K>, Problem> {
         let params = PatchParams::default();
         let merged = self.patch(name, &params, &Patch::Merge(patch)).await;
@@ -186,6 +214,18 @@ impl<K: Resource + Clone + DeserializeOwned + Debug> ApiExt<K> for Api<K> {
     }
 }
 
+async fn post<K: Resource + Clone + DeserializeOwned>(
+    api: &Api<K>,
+    params: &PostParams,
+    object: &Value,
+) -> kube::Result<K> {
+    let request = Request::new(api.resource_url()).create(params, object.to_string().into_bytes());
+    let client = api.clone().into_client();
+    client
+        .request(request.map_err(kube::Error::BuildRequest)?)
+        .await
+}
+
 async fn pages<K: Clone + DeserializeOwned + Debug, T>(
     api: &Api<K>,
     params: &ListParams,
@@ -242,6 +282,19 @@ fn at(path: impl Into<String>) -> impl FnOnce(Problem) -> Problem {
 pub fn conflict(path: &str) -> Problem {
     let what = "every attempt to update the object conflicted with another write";
     Problem::new(Code::ApiRefused, what).at(path)
+}
+
+/// A plain-text resource, such as `/metrics`.
+pub async fn read_text(client: &Client, path: &str) -> Result<String, Problem> {
+    client
+        .request_text(get(path, "*/*")?)
+        .await
+        .map_err(problem)
+}
+
+/// Selects every object, for [`ApiExt::list_map`] of whole objects. A page of 100 pods takes about 5 MB.
+pub fn in_small_pages() -> ListParams {
+    ListParams::default().limit(100)
 }
 
 /// Selects every object.

@@ -1,29 +1,32 @@
 //! Finds the pods and disruption budgets that would hold up the drain of a node that returns to service.
 
-use super::api::{Api, cached};
-use super::objects::BUDGETS;
-use super::objects::nodes::pods_path;
+use super::objects::pods::has_controller;
 use crate::findings::{fatal, ok, warning};
-use crate::kubernetes::types::{Budget, OwnerReference, Pod, RestartPolicy};
+use crate::kubernetes::prelude::*;
+use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use quorate_proto::v1::{CheckName, Code, Finding, Problem};
 use std::collections::BTreeSet;
 
 /// Bounds the pods that a message names.
 const NAMED: usize = 20;
 
-pub async fn check(api: &mut Api, nodes: &[String]) -> Result<Vec<Finding>, Problem> {
+pub async fn check(client: &Client, nodes: &[String]) -> Result<Vec<Finding>, Problem> {
     let mut unmanaged = Vec::new();
     let mut namespaces = BTreeSet::new();
     // The list of all pods may be too large for one answer.
     for node in nodes {
-        let pods = api.list(&cached(&pods_path(node))).await?;
+        let pods = Api::<Pod>::all(client.clone())
+            .list_cached(&on_node(node))
+            .await?;
         unmanaged.extend(without_controller(&pods));
-        namespaces.extend(pods.into_iter().map(|it| it.metadata.namespace));
+        namespaces.extend(pods.iter().map(|it| it.namespace_name().to_owned()));
     }
-    let all: Vec<Budget> = api.list(BUDGETS).await?;
+    let all = all_budgets(client).await?;
     let concerned = all
         .iter()
-        .filter(|it| namespaces.contains(&it.metadata.namespace));
+        .filter(|it| namespaces.contains(it.namespace_name()));
     let pods = match unmanaged_pods(&unmanaged) {
         Some(problem) => fatal(CheckName::UnmanagedPods, problem),
         None => ok(CheckName::UnmanagedPods, "every pod has a controller"),
@@ -31,18 +34,20 @@ pub async fn check(api: &mut Api, nodes: &[String]) -> Result<Vec<Finding>, Prob
     Ok(vec![budgets(concerned), pods])
 }
 
+pub async fn all_budgets(client: &Client) -> Result<Vec<PodDisruptionBudget>, Problem> {
+    Api::all(client.clone()).list_all(&everything()).await
+}
+
 /// The names of the budgets that allow no eviction although all of their pods are healthy.
-pub fn blocking<'a>(all: impl Iterator<Item = &'a Budget>) -> Vec<String> {
-    let blocks = |it: &&Budget| {
-        it.status.expected_pods > 0 && it.status.desired_healthy >= it.status.expected_pods
+pub fn blocking<'a>(all: impl Iterator<Item = &'a PodDisruptionBudget>) -> Vec<String> {
+    let blocks = |it: &&PodDisruptionBudget| {
+        it.status().expected_pods > 0 && it.status().desired_healthy >= it.status().expected_pods
     };
-    all.filter(blocks)
-        .map(|it| it.metadata.qualified_name())
-        .collect()
+    all.filter(blocks).map(|it| it.qualified_name()).collect()
 }
 
 /// A blocking budget is only a warning: storage and database operators keep such budgets, and relax them when they see the cordon.
-fn budgets<'a>(all: impl Iterator<Item = &'a Budget>) -> Finding {
+fn budgets<'a>(all: impl Iterator<Item = &'a PodDisruptionBudget>) -> Finding {
     let names = blocking(all);
     if names.is_empty() {
         return ok(
@@ -63,9 +68,10 @@ fn budgets<'a>(all: impl Iterator<Item = &'a Budget>) -> Finding {
 
 /// The controller that would replace a running pod. One that runs to completion would lose its work, and a static pod belongs to its Node.
 pub fn restarter(pod: &Pod) -> Option<&OwnerReference> {
-    let mut owners = pod.metadata.owner_references.iter();
-    let owner = owners.find(|owner| owner.controller && owner.kind != "Node");
-    owner.filter(|_| !pod.has_finished() && pod.spec.restart_policy == RestartPolicy::Always)
+    let mut owners = pod.owner_references().iter();
+    let owner = owners.find(|owner| owner.controller == Some(true) && owner.kind != "Node");
+    let runs_to_completion = matches!(text(&pod.spec().restart_policy), "OnFailure" | "Never");
+    owner.filter(|_| !pod.has_finished() && !runs_to_completion)
 }
 
 pub fn is_daemon(pod: &Pod) -> bool {
@@ -73,16 +79,15 @@ pub fn is_daemon(pod: &Pod) -> bool {
 }
 
 pub fn serves(pod: &Pod) -> bool {
-    pod.is_ready() && !pod.metadata.is_terminating()
+    pod.is_ready() && !pod.is_terminating()
 }
 
 /// The pods that a drain would lose for good, because nothing recreates them.
 pub fn without_controller(pods: &[Pod]) -> impl Iterator<Item = String> {
-    let has_controller = |pod: &Pod| pod.metadata.owner_references.iter().any(|it| it.controller);
     let lost = pods
         .iter()
-        .filter(move |it| !it.has_finished() && !has_controller(it));
-    lost.map(|it| it.metadata.qualified_name())
+        .filter(|it| !it.has_finished() && !has_controller(it));
+    lost.map(|it| it.qualified_name())
 }
 
 pub fn unmanaged_pods(names: &[String]) -> Option<Problem> {
@@ -100,6 +105,7 @@ pub fn unmanaged_pods(names: &[String]) -> Option<Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::kubernetes::testing;
     use quorate_proto::v1::Severity;
 
     #[test]
@@ -110,7 +116,7 @@ mod tests {
             (0, 1, Severity::Ok),
         ] {
             let budget = serde_json::json!({"status": {"expectedPods": expected, "desiredHealthy": desired}});
-            let found = budgets([&budget.into()].into_iter());
+            let found = budgets([&testing::object(budget)].into_iter());
             assert_eq!(found.severity(), severity);
             assert!(!format!("{found:?}").contains("forceDrain"));
         }
@@ -127,7 +133,7 @@ mod tests {
             pod("ended", "Succeeded", false),
             pod("owned", "Running", true),
         ];
-        let list = pods.map(Pod::from);
+        let list = pods.map(testing::object::<Pod>);
         assert_eq!(Vec::from_iter(without_controller(&list)), ["a/bare"]);
         let advice = unmanaged_pods(&["a/bare".to_owned()]).unwrap().next;
         assert!(advice.contains("kubectl delete pod -n a bare"));

@@ -13,6 +13,8 @@ use kube::{Resource, ResourceExt};
 use serde_json::{Value, json};
 use std::sync::LazyLock;
 
+/// The annotation of a static pod's mirror.
+pub const MIRROR: &str = "kubernetes.io/config.mirror";
 const MANAGED_BY: &str = "app.kubernetes.io/managed-by";
 
 /// The metadata of an object that quorate creates.
@@ -59,6 +61,10 @@ pub trait ObjectExt: Resource + Sized {
     /// The namespace, which is empty for an object of the cluster.
     fn namespace_name(&self) -> &str {
         text(&self.meta().namespace)
+    }
+
+    fn uid_str(&self) -> &str {
+        text(&self.meta().uid)
     }
 
     /// `NAMESPACE/NAME`.
@@ -187,7 +193,7 @@ pub trait PodExt: ObjectExt + Parts<Spec = core::PodSpec, Status = core::PodStat
 
     /// Whether it is the API server's mirror of a static pod.
     fn is_static(&self) -> bool {
-        self.annotation("kubernetes.io/config.mirror").is_some()
+        self.annotation(MIRROR).is_some()
     }
 
     fn has_finished(&self) -> bool {

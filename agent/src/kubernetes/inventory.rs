@@ -152,8 +152,10 @@ async fn is_held(api: &mut Api, path: &str) -> Result<bool, Problem> {
     if !path.starts_with(VOLUMES) {
         return Ok(false);
     }
-    let holds = holds::all(api).await?;
-    Ok(holds.iter().any(|hold| hold.volume_path() == path))
+    let holds = holds::all(&api.kube()).await?;
+    Ok(holds
+        .iter()
+        .any(|hold| path.rsplit('/').next() == hold.volume.metadata.name.as_deref()))
 }
 
 /// What a Node of this name once had. A kubelet that registers it again gives it neither.

@@ -4,7 +4,8 @@
 //! the plugin stays if one of them does.
 
 use super::evictions::{is_daemon, restarter};
-use super::types::{Pod, Propagation};
+use crate::kubernetes::prelude::*;
+use k8s_openapi::api::core::v1::Pod;
 
 #[derive(Default)]
 pub struct KeyUsers<'a> {
@@ -29,10 +30,8 @@ pub enum Spare {
 pub fn of_node(pods: &[Pod], before: i64, spare: Spare) -> KeyUsers<'_> {
     let running = || pods.iter().filter(|pod| !pod.has_finished());
     let is_spared = |pod: &Pod| match spare {
-        Spare::Unmanaged => restarter(pod).is_none() && !pod.metadata.is_terminating(),
-        Spare::Immovable => {
-            (restarter(pod).is_none() || is_daemon(pod)) && !pod.metadata.is_terminating()
-        }
+        Spare::Unmanaged => restarter(pod).is_none() && !pod.is_terminating(),
+        Spare::Immovable => (restarter(pod).is_none() || is_daemon(pod)) && !pod.is_terminating(),
         Spare::All => true,
     };
     let keeps_plugins =
@@ -63,18 +62,18 @@ pub fn of_node(pods: &[Pod], before: i64, spare: Spare) -> KeyUsers<'_> {
 }
 
 pub fn is_old(pod: &Pod, before: i64) -> bool {
-    let created = pod.metadata.creation_timestamp;
+    let created = pod.metadata.creation_timestamp.timestamp();
     created.is_none_or(|time| time.as_second() <= before)
 }
 
 fn has_token(pod: &Pod) -> bool {
-    let volumes = pod.spec.volumes.iter();
-    let mut sources = volumes.flat_map(|volume| &volume.projected.sources);
+    let projected = pod.volumes().iter().flat_map(|volume| &volume.projected);
+    let mut sources = projected.flat_map(|volume| items(&volume.sources));
     sources.any(|source| source.service_account_token.is_some())
 }
 
 fn has_claim(pod: &Pod) -> bool {
-    let mut volumes = pod.spec.volumes.iter();
+    let mut volumes = pod.volumes().iter();
     volumes.any(|volume| {
         volume.persistent_volume_claim.is_some()
             || volume.ephemeral.is_some()
@@ -85,20 +84,21 @@ fn has_claim(pod: &Pod) -> bool {
 /// Whether it can mount into the kubelet's directories. Network plugins propagate mounts too, but elsewhere.
 fn is_storage_plugin(pod: &Pod) -> bool {
     let mut mounts = pod
-        .spec
+        .spec()
         .containers
         .iter()
-        .flat_map(|container| &container.volume_mounts);
+        .flat_map(|container| items(&container.volume_mounts));
     is_daemon(pod)
         && pod
             .host_paths()
             .any(|path| path.contains("/plugins_registry"))
-        && mounts.any(|mount| mount.mount_propagation == Propagation::Bidirectional)
+        && mounts.any(|mount| text(&mount.mount_propagation) == "Bidirectional")
 }
 
 #[cfg(test)]
 pub mod tests {
     use super::*;
+    use crate::kubernetes::testing;
     use serde_json::{Value, json};
 
     /// A ready pod on w1, whose controller's UID is its name up to the first dash. The other words of its name say what it has.
@@ -144,7 +144,10 @@ pub mod tests {
     }
 
     fn sparing(spare: Spare, pods: &[(&str, &str)]) -> [String; 4] {
-        let pods = Vec::from_iter(pods.iter().map(|(name, kind)| Pod::from(pod(name, kind))));
+        let pods = Vec::from_iter(
+            pods.iter()
+                .map(|(name, kind)| testing::object::<Pod>(pod(name, kind))),
+        );
         let users = of_node(&pods, 5, spare);
         [
             users.workloads,
@@ -152,7 +155,7 @@ pub mod tests {
             users.kept,
             users.kept_plugins,
         ]
-        .map(|pods| Vec::from_iter(pods.iter().map(|pod| pod.metadata.name.as_str())).join(" "))
+        .map(|pods| Vec::from_iter(pods.iter().map(|pod| pod.name())).join(" "))
     }
 
     #[test]

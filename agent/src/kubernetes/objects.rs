@@ -12,23 +12,34 @@ pub mod pods;
 pub mod serving_csrs;
 pub mod tokens;
 
-use super::types::ConfigMap;
+use crate::kubernetes::prelude::*;
+use k8s_openapi::NamespaceResourceScope;
+use k8s_openapi::api::core::v1::ConfigMap;
+use kube::Resource;
 use quorate_proto::v1::{Code, Problem};
 
-fn required<'a>(object: &'a ConfigMap, path: &str, key: &str) -> Result<&'a str, Problem> {
-    let text = object.data.get(key);
-    text.ok_or_else(|| unusable(path, format!("it has no {key}")))
+/// The objects of a kind in kube-system.
+pub fn in_system<K>(client: &Client) -> Api<K>
+where
+    K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>,
+{
+    Api::namespaced(client.clone(), "kube-system")
 }
 
-fn unusable(path: &str, reason: impl Into<String>) -> Problem {
+pub fn config_value<'a>(object: &'a ConfigMap, key: &str) -> Option<&'a str> {
+    object.data.as_ref()?.get(key).map(String::as_str)
+}
+
+fn required<'a>(object: &'a ConfigMap, key: &str) -> Result<&'a str, Problem> {
+    config_value(object, key).ok_or_else(|| unusable(object, format!("it has no {key}")))
+}
+
+fn unusable(object: &ConfigMap, reason: impl Into<String>) -> Problem {
     Problem::new(
         Code::ClusterObject,
         format!("invalid Kubernetes object: {}", reason.into()),
     )
-    .at(path)
+    .at(format!("ConfigMap {}", object.qualified_name()))
     .because("it was not written by kubeadm, or was edited by hand")
     .next("compare it with what `kubeadm init phase` writes, and correct it")
 }
-
-/// The PodDisruptionBudgets of all namespaces.
-pub const BUDGETS: &str = "/apis/policy/v1/poddisruptionbudgets";

@@ -74,6 +74,23 @@ impl<K: Resource, Spec, Status> Resource for Slim<K, Spec, Status> {
 pub struct Verbatim<T>(T, Value);
 
 impl<T> Verbatim<T> {
+    pub fn of(value: T) -> Self
+    where
+        T: Serialize,
+    {
+        let json = serde_json::json!(value);
+        Verbatim(value, json)
+    }
+
+    /// The elements of one of its lists, which is at `pointer` and has been read as `read`.
+    pub fn elements<U: Clone>(&self, pointer: &str, read: &[U]) -> Vec<Verbatim<U>> {
+        let sent = self.1.pointer(pointer).and_then(Value::as_array);
+        let pairs = read.iter().zip(sent.into_iter().flatten());
+        pairs
+            .map(|(read, json)| Verbatim(read.clone(), json.clone()))
+            .collect()
+    }
+
     pub fn json(&self) -> &Value {
         &self.1
     }

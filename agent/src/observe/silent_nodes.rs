@@ -31,9 +31,9 @@ pub async fn liveness(paths: &Paths, names: &[String]) -> Vec<NodeLife> {
 }
 
 async fn read(paths: &Paths, names: &[String], lives: &mut Vec<NodeLife>) -> Result<(), Problem> {
-    let mut api = Api::new(paths)?;
+    let api = Api::new(paths)?;
     for name in names {
-        lives.extend(nodes::read(&mut api, name).await?);
+        lives.extend(nodes::read(&api.kube(), name).await?);
     }
     Ok(())
 }

@@ -98,7 +98,7 @@ async fn ceph(paths: &Paths, namespace: &str) -> Result<CephView, Problem> {
     .await?;
     Ok(view::of(
         &state,
-        &nodes::uids(&mut Api::new(paths)?).await?,
+        &nodes::uids(&Api::new(paths)?.kube()).await?,
         now_ms(),
     ))
 }

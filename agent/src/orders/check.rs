@@ -16,7 +16,7 @@ use crate::context::{Context, Done, Outcome};
 use crate::findings::{ignore, ok, warning};
 use crate::haproxy::Instance;
 use crate::kubeadm::user_settings::Documents;
-use crate::kubernetes::api::Api;
+use crate::kubernetes::client;
 use crate::kubernetes::evictions;
 use crate::observe;
 use crate::state::markers;
@@ -31,7 +31,7 @@ const SECOND_LOOK: Duration = Duration::from_secs(1);
 
 pub async fn run(context: &Context, action: &Check) -> Done {
     if !action.drains.is_empty() {
-        let findings = evictions::check(&mut Api::new(&context.paths)?, &action.drains).await?;
+        let findings = evictions::check(&client::admin(&context.paths)?, &action.drains).await?;
         return Ok(Outcome::with(|result| result.findings = findings));
     }
     // A node outside any cluster can be checked too.

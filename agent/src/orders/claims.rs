@@ -19,27 +19,27 @@ mod webhooks;
 use super::problems::Problems;
 use crate::context::{Context, Done, Outcome};
 use crate::kubeadm::ownership;
-use crate::kubernetes::api::Api;
+use crate::kubernetes::prelude::*;
 use quorate_proto::v1::ChangeClaims;
 
 pub async fn run(context: &Context, action: &ChangeClaims) -> Done {
     ownership::require(context)?;
-    let api = &mut Api::new(&context.paths)?;
+    let client = &client::admin(&context.paths)?;
     let mut problems = Problems::default();
-    problems.note(hold::delete_ended(api).await);
-    problems.note(class::ensure(context, api, action.local_class()).await);
+    problems.note(hold::delete_ended(client).await);
+    problems.note(class::ensure(context, client, action.local_class()).await);
     for claim in &action.provision {
-        problems.note(provisioner::provision(context, api, claim).await);
+        problems.note(provisioner::provision(context, client, claim).await);
     }
     for claim in &action.recreate {
-        problems.note(recreate::run(context, api, claim).await);
+        problems.note(recreate::run(context, client, claim).await);
     }
     for claim in &action.reschedule {
-        problems.note(provisioner::reschedule(api, claim).await);
+        problems.note(provisioner::reschedule(client, claim).await);
     }
-    problems.note(provisioner::forget(api, &action.forget).await);
-    problems.note(Box::pin(release::run(context, api, &action.release)).await);
-    problems.note(Box::pin(hold::run(context, api, &action.hold)).await);
+    problems.note(provisioner::forget(client, &action.forget).await);
+    problems.note(Box::pin(release::run(context, client, &action.release)).await);
+    problems.note(Box::pin(hold::run(context, client, &action.hold)).await);
     problems.first().map_err(webhooks::advise)?;
     Ok(Outcome::done())
 }

@@ -9,8 +9,8 @@ use crate::ceph::toolbox::Rook;
 use crate::context::{Context, Done, Outcome, malformed};
 use crate::host::clock::now_ms;
 use crate::host::tool::Tool;
-use crate::kubernetes::api::Api;
 use crate::kubernetes::objects::nodes;
+use crate::kubernetes::prelude::*;
 use quorate_proto::v1::check_storage::By;
 use quorate_proto::v1::{CheckStorage, Code, Problem};
 use std::time::Duration;
@@ -28,7 +28,7 @@ pub async fn run(context: &Context, order: &CheckStorage) -> Done {
                 namespace,
                 within: within.max(MIN_CEPH_TIMEOUT),
             };
-            let uids = nodes::uids(&mut Api::new(&context.paths)?).await?;
+            let uids = nodes::uids(&client::admin(&context.paths)?).await?;
             let request = check::Request {
                 toolbox: &toolbox,
                 state: &State::read(&toolbox).await?,

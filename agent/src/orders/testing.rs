@@ -161,7 +161,7 @@ pub fn binary_artifact(name: &str) -> ArtifactRef {
 /// A ready kube-proxy pod that was started for `endpoint`.
 pub fn kube_proxy_pod(name: &str, node: &str, endpoint: &str) -> Value {
     json!({
-        "metadata": {"name": name, "annotations": {kube_proxy::ANNOTATION: endpoint}},
+        "metadata": {"name": name, "namespace": "kube-system", "annotations": {kube_proxy::ANNOTATION: endpoint}},
         "spec": {"nodeName": node},
         "status": {"conditions": [{"type": "Ready", "status": "True"}]},
     })

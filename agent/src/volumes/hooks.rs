@@ -2,9 +2,10 @@
 
 use crate::containerd::cri::Cri;
 use crate::containerd::exec::{self, Ending};
-use crate::kubernetes::types::Metadata;
+use crate::kubernetes::prelude::*;
 use crate::paths::Paths;
 use jiff::SignedDuration;
+use k8s_openapi::api::core::v1::Pod;
 use quorate_proto::v1::{Code, Problem};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -40,7 +41,7 @@ pub struct Hooks {
 }
 
 impl Hooks {
-    pub fn of(pod: &Metadata, first_container: &str) -> Hooks {
+    pub fn of(pod: &Pod, first_container: &str) -> Hooks {
         let read = |prefix| Hook::read(pod, prefix, first_container);
         let pre = read(PRE).or_else(|| read(OLD_PRE));
         let post = read(POST);
@@ -56,9 +57,9 @@ impl Hooks {
 
 impl Hook {
     /// As in Velero, a value that is invalid counts as the default.
-    fn read(pod: &Metadata, prefix: &str, first_container: &str) -> Option<Hook> {
+    fn read(pod: &Pod, prefix: &str, first_container: &str) -> Option<Hook> {
         let value = |key: &str| {
-            let text = pod.annotations.get(&format!("{prefix}/{key}"));
+            let text = pod.annotation(&format!("{prefix}/{key}"));
             text.filter(|it| !it.is_empty())
         };
         let command = value("command")?;
@@ -67,7 +68,7 @@ impl Hook {
         Some(Hook {
             annotation: format!("{prefix}/command"),
             pod: pod.qualified_name(),
-            pod_uid: pod.uid.clone(),
+            pod_uid: pod.uid_str().to_owned(),
             container: value("container").unwrap_or(first_container).to_owned(),
             command: serde_json::from_str(command).unwrap_or_else(|_| vec![command.to_owned()]),
             timeout: timeout.map_or(DEFAULT_TIMEOUT, |it| it.unsigned_abs().min(MAX_TIMEOUT)),
@@ -116,10 +117,14 @@ impl Hook {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::kubernetes::testing;
     use serde_json::{Value, json};
 
     fn hooks(annotations: Value) -> Hooks {
-        Hooks::of(&json!({"annotations": annotations}).into(), "first")
+        Hooks::of(
+            &testing::object(json!({"metadata": {"annotations": annotations}})),
+            "first",
+        )
     }
 
     #[test]

@@ -2,75 +2,63 @@
 
 use super::hooks::Hooks;
 use crate::host::cgroups::{self, Cgroup};
-use crate::json::lenient_structs;
-use crate::kubernetes::api::{Api, kubelet_target};
-use crate::kubernetes::objects::nodes::pods_path;
-use crate::kubernetes::types::{
-    Container, ContainerStatus, Metadata, Phase, Probe, Volume, VolumeClaim,
-};
+use crate::kubernetes::claims::objects::{ClaimRef, ephemeral_claim, volume_name};
+use crate::kubernetes::objects::pods::{self, probe_period};
+use crate::kubernetes::prelude::*;
 use crate::paths::Paths;
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Probe};
 use quorate_proto::v1::{Code, Problem};
 use std::time::Duration;
 
 /// What a probe that has waited for the pause gets to be answered.
 const ANSWER_TIME: Duration = Duration::from_millis(500);
 
-lenient_structs! {
-    struct Pod { metadata: Metadata, spec: PodSpec, status: PodStatus }
-    struct PodSpec { init_containers: Vec<Container>, containers: Vec<Container>, volumes: Vec<Volume> }
-    struct PodStatus { phase: Phase, container_statuses: Vec<ContainerStatus> }
-}
-
 /// At worst, the first attempt starts with the pause. The last one that may fail must be answered before its timeout.
 fn tolerance_of(probe: &Probe) -> Duration {
-    let failures = probe.failure_threshold.unwrap_or(3).saturating_sub(1);
-    let last_start = probe.period().saturating_mul(failures);
-    let timeout = Duration::from_secs(probe.timeout_seconds.unwrap_or(1).into());
+    let failures = probe
+        .failure_threshold
+        .unwrap_or(3)
+        .unsigned_abs()
+        .saturating_sub(1);
+    let last_start = probe_period(probe).saturating_mul(failures);
+    let timeout = Duration::from_secs(probe.timeout_seconds.unwrap_or(1).unsigned_abs().into());
     last_start
         .saturating_add(timeout)
         .saturating_sub(ANSWER_TIME)
 }
 
-impl Pod {
-    /// The claims that it mounts, as NAMESPACE/NAME, and whether it may write to each.
-    fn claims(&self) -> impl Iterator<Item = (String, bool)> {
-        let Metadata {
-            namespace, name, ..
-        } = &self.metadata;
-        self.spec
-            .volumes
-            .iter()
-            .filter_map(move |volume| match &volume.persistent_volume_claim {
-                Some(claim) => Some((
-                    format!("{namespace}/{}", claim.claim_name),
-                    !claim.read_only,
-                )),
-                None => volume
-                    .ephemeral
-                    .as_ref()
-                    .map(|_| (format!("{namespace}/{name}-{}", volume.name), true)),
-            })
-    }
+/// The claims that the pod mounts, as NAMESPACE/NAME, and whether it may write to each.
+fn mounted_claims(pod: &Pod) -> impl Iterator<Item = (String, bool)> {
+    pod.volumes().iter().filter_map(|volume| {
+        let (name, writes) = match (&volume.persistent_volume_claim, &volume.ephemeral) {
+            (Some(claim), _) => (claim.claim_name.clone(), claim.read_only != Some(true)),
+            (None, Some(_)) => (ephemeral_claim(pod.name(), &volume.name), true),
+            (None, None) => return None,
+        };
+        Some((format!("{}/{name}", pod.namespace_name()), writes))
+    })
+}
 
-    fn runs_a_container(&self) -> bool {
-        let mut statuses = self.status.container_statuses.iter();
-        statuses.any(|it| it.state.running.is_some())
-    }
+fn runs_a_container(pod: &Pod) -> bool {
+    let statuses = items(&pod.status().container_statuses).iter();
+    statuses
+        .flat_map(|it| &it.state)
+        .any(|state| state.running.is_some())
+}
 
-    fn tolerance(&self) -> Duration {
-        let containers = self
-            .spec
-            .containers
-            .iter()
-            .chain(&self.spec.init_containers);
-        let probes =
-            containers.flat_map(|it| [&it.liveness_probe, &it.readiness_probe, &it.startup_probe]);
-        probes
-            .flatten()
-            .map(tolerance_of)
-            .min()
-            .unwrap_or(Duration::MAX)
-    }
+fn tolerance(pod: &Pod) -> Duration {
+    let containers = pod
+        .spec()
+        .containers
+        .iter()
+        .chain(items(&pod.spec().init_containers));
+    let probes =
+        containers.flat_map(|it| [&it.liveness_probe, &it.readiness_probe, &it.startup_probe]);
+    probes
+        .flatten()
+        .map(tolerance_of)
+        .min()
+        .unwrap_or(Duration::MAX)
 }
 
 /// A pod that has started on some of the claims.
@@ -88,17 +76,17 @@ pub struct User {
 
 /// Sorted by UID.
 pub async fn find(paths: &Paths, node: &str, claims: &[String]) -> Result<Vec<User>, Problem> {
-    let mut api = Api::at(kubelet_target(paths)?);
-    let pods: Vec<Pod> = api.list(&pods_path(node)).await?;
+    let pods = pods::of_node(&client::kubelet(paths)?, node).await?;
     let mut cgroups = cgroups::of_pods(paths);
     let mut users = Vec::new();
     for pod in pods {
-        let mounted = pod.claims().filter(|(claim, _)| claims.contains(claim));
-        let has_ended = matches!(pod.status.phase, Phase::Succeeded | Phase::Failed);
-        let (Some(writes), false) = (mounted.map(|(_, writes)| writes).max(), has_ended) else {
+        let mounted = mounted_claims(&pod).filter(|(claim, _)| claims.contains(claim));
+
+        let (Some(writes), false) = (mounted.map(|(_, writes)| writes).max(), pod.has_finished())
+        else {
             continue;
         };
-        let name = pod.metadata.qualified_name();
+        let name = pod.qualified_name();
         let Some(cgroups) = cgroups.as_mut().filter(|_| !cgroups::are_turned_off(paths)) else {
             return Err(Problem::new(
                 Code::VolumeInconsistent,
@@ -108,19 +96,19 @@ pub async fn find(paths: &Paths, node: &str, claims: &[String]) -> Result<Vec<Us
             .because("the kubelet has not started, or its cgroupsPerQOS is off")
             .next("quorate logs NODE kubelet"));
         };
-        let Some(cgroup) = cgroups.remove(&pod.metadata.uid) else {
+        let Some(cgroup) = cgroups.remove(pod.uid_str()) else {
             continue;
         };
-        let first_container = pod.spec.containers.first().map_or("", |it| &it.name);
+        let first_container = pod.first_container().map_or("", |it| &it.name);
         users.push(User {
             name,
-            uid: pod.metadata.uid.clone(),
+            uid: pod.uid_str().to_owned(),
             cgroup,
             writes,
-            tolerance: pod.tolerance(),
+            tolerance: tolerance(&pod),
             // A pod that waits for an image or a restart has nothing to prepare, and its data may be needed most.
-            hooks: match pod.runs_a_container() {
-                true => Hooks::of(&pod.metadata, first_container),
+            hooks: match runs_a_container(&pod) {
+                true => Hooks::of(&pod, first_container),
                 false => Hooks::default(),
             },
         });
@@ -131,15 +119,17 @@ pub async fn find(paths: &Paths, node: &str, claims: &[String]) -> Result<Vec<Us
 
 /// The name of a claim's PersistentVolume. A kubelet may read the claims of its own pods.
 pub async fn volume_of(paths: &Paths, claim: &str) -> Result<String, Problem> {
-    let (namespace, name) = claim.split_once('/').unwrap_or_default();
-    let path = format!("/api/v1/namespaces/{namespace}/persistentvolumeclaims/{name}");
-    let claim: VolumeClaim = Api::at(kubelet_target(paths)?).get_or_empty(&path).await?;
-    Ok(claim.spec.volume_name)
+    let wanted = ClaimRef::named(claim, "");
+    let claims =
+        Api::<PersistentVolumeClaim>::namespaced(client::kubelet(paths)?, wanted.namespace);
+    let found = claims.find(wanted.name).await?;
+    Ok(found.as_ref().map_or("", volume_name).to_owned())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::kubernetes::testing;
     use serde_json::json;
 
     #[test]
@@ -160,10 +150,10 @@ mod tests {
                 4_500,
             ),
         ] {
-            let pod = Pod::from(
+            let pod = testing::object::<Pod>(
                 json!({"spec": {"containers": [container], "initContainers": [sidecar]}}),
             );
-            assert_eq!(pod.tolerance().as_millis(), milliseconds);
+            assert_eq!(tolerance(&pod).as_millis(), milliseconds);
         }
     }
 
@@ -174,11 +164,11 @@ mod tests {
             {"name": "b", "ephemeral": {}},
             {"name": "c", "emptyDir": {}},
         ]);
-        let pod = Pod::from(
+        let pod = testing::object::<Pod>(
             json!({"metadata": {"namespace": "n", "name": "p"}, "spec": {"volumes": volumes}}),
         );
         assert_eq!(
-            Vec::from_iter(pod.claims()),
+            Vec::from_iter(mounted_claims(&pod)),
             [("n/a".into(), false), ("n/p-b".into(), true)]
         );
     }

@@ -64,7 +64,7 @@ fn at(item: &Claim, node: &str, path: &str) -> Claim {
 fn read(cluster: &Cluster) -> Result<ClaimListing> {
     let (listing, _) = cluster
         .api
-        .call(async |api| listing::read(api, &[]).await)?;
+        .call(async |api| listing::read(&api.kube(), &[]).await)?;
     listing.context("there is no listing")
 }
 

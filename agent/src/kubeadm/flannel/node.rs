@@ -5,16 +5,15 @@
 
 use super::{has_own_choice, runs_flannel, variable};
 use crate::host::routes;
-use crate::json::StringMap;
 use crate::keepalived;
-use crate::kubeadm::kubelet::{kubelet_target, node_name};
+use crate::kubeadm::kubelet::node_name;
 use crate::kubeadm::layout::KUBELET_CONF;
-use crate::kubernetes::api::{Api, cached};
-use crate::kubernetes::objects::nodes::{node_path, pods_path};
-use crate::kubernetes::types::{Node, Pod};
+use crate::kubernetes::objects::pods;
+use crate::kubernetes::prelude::*;
 use crate::net::interfaces;
 use crate::paths::Paths;
 use crate::state::markers;
+use k8s_openapi::api::core::v1::{Node, Pod};
 use quorate_proto::v1::Problem;
 use serde_json::{Value, json};
 use std::net::IpAddr;
@@ -69,14 +68,17 @@ pub async fn run(paths: Paths) {
 }
 
 /// This node's Flannel pod and its Node, read with the kubelet's credentials.
-async fn read(paths: &Paths) -> Option<(Api, Pod, Node)> {
+async fn read(paths: &Paths) -> Option<(Client, Pod, Node)> {
     let name = node_name(paths)?;
-    let mut api = Api::at(kubelet_target(paths)?);
-    let pods = format!("{}&labelSelector=app%3Dflannel", pods_path(&name));
-    let pods: Vec<Pod> = api.list(&cached(&pods)).await.ok()?;
-    let pod = pods.into_iter().find(|it| !it.metadata.is_terminating())?;
-    let node = api.get(&node_path(&name)).await.ok()??;
-    Some((api, pod, node))
+    let client = client::kubelet(paths).ok()?;
+    let of_flannel = on_node(&name).labels("app=flannel");
+    let pods = Api::<Pod>::all(client.clone())
+        .list_cached(&of_flannel)
+        .await
+        .ok()?;
+    let pod = pods.into_iter().find(|it| !it.is_terminating())?;
+    let node = Api::<Node>::all(client.clone()).find(&name).await.ok()??;
+    Some((client, pod, node))
 }
 
 /// Whether Flannel has registered this address for the node.
@@ -84,14 +86,14 @@ pub async fn has_registered(paths: &Paths, address: IpAddr) -> bool {
     let key = REGISTERED[usize::from(address.is_ipv6())];
     read(paths)
         .await
-        .is_some_and(|(_, _, node)| node.metadata.annotations.text(key) == address.to_string())
+        .is_some_and(|(_, _, node)| node.annotation(key).unwrap_or_default() == address.to_string())
 }
 
 async fn correct(paths: &Paths) -> Result<(), Problem> {
     if markers::load(paths)?.cluster_id.is_empty() {
         return Ok(());
     }
-    let Some((mut api, pod, node)) = read(paths).await else {
+    let Some((client, pod, node)) = read(paths).await else {
         return Ok(());
     };
     let address = node.internal_ip().and_then(|it| it.parse::<IpAddr>().ok());
@@ -110,31 +112,27 @@ async fn correct(paths: &Paths) -> Result<(), Problem> {
         None => DefaultRoute::Missing,
     };
 
-    match decide(&pod, &node.metadata.annotations, address, default) {
+    match decide(&pod, &node, address, default) {
         Some(Change::Annotate(annotations)) => {
             let patch = json!({"metadata": {"annotations": annotations}});
-            api.merge(&node_path(&node.metadata.name), &patch)
+            Api::<Node>::all(client)
+                .merge(node.name(), &patch)
                 .await
                 .map(drop)
         }
         Some(Change::Restart) => {
             tracing::warn!(%address, "restarting Flannel, which has registered the wrong address");
-            api.delete(&pod.path()).await.map(drop)
+            pods::delete(&client, &pod).await.map(drop)
         }
         None => Ok(()),
     }
 }
 
-fn decide(
-    pod: &Pod,
-    annotations: &StringMap,
-    address: IpAddr,
-    default: DefaultRoute,
-) -> Option<Change> {
-    let container = pod.spec.containers.iter().find(|it| runs_flannel(it))?;
+fn decide(pod: &Pod, node: &Node, address: IpAddr, default: DefaultRoute) -> Option<Change> {
+    let container = pod.spec().containers.iter().find(|it| runs_flannel(it))?;
     let family = usize::from(address.is_ipv6());
     let address = address.to_string();
-    let text = |key: &str| annotations.text(key);
+    let text = |key: &str| node.annotation(key).unwrap_or_default();
     let current = text(WANTED[family]);
     let registered = text(REGISTERED[family]);
     let (ours, early_pod) = text(RECORD).split_once('/').unwrap_or_default();
@@ -147,9 +145,9 @@ fn decide(
         DefaultRoute::Elsewhere => false,
         DefaultRoute::Missing => registered.is_empty(),
     };
-    let is_needed = keeps_interface && !container.env.contains(&variable());
+    let is_needed = keeps_interface && !items(&container.env).contains(&variable());
     let pins = !has_own_choice(container) && (is_needed || !ours.is_empty());
-    let uid = pod.metadata.uid.as_str();
+    let uid = pod.uid_str();
     let wanted = if pins { address.as_str() } else { "" };
     if current != wanted {
         let record = format!("{wanted}/{uid}");
@@ -165,6 +163,7 @@ fn decide(
 mod tests {
     use super::DefaultRoute::{Elsewhere, HasTheAddress, Missing};
     use super::*;
+    use crate::kubernetes::testing;
 
     const OWN: &str = "10.0.0.1";
 
@@ -173,15 +172,10 @@ mod tests {
         let mut restarts = 0;
         for _ in 0..5 {
             let pod = json!({"metadata": {"uid": format!("u{restarts}")}, "spec": {"containers": [container]}});
-            let node = Node::from(json!({"metadata": {"annotations": annotations}}));
-            match decide(
-                &pod.into(),
-                &node.metadata.annotations,
-                OWN.parse().unwrap(),
-                default,
-            ) {
+            let node = testing::object::<Node>(json!({"metadata": {"annotations": annotations}}));
+            match decide(&testing::object(pod), &node, OWN.parse().unwrap(), default) {
                 Some(Change::Annotate(Value::Object(new))) => {
-                    annotations.as_object_mut().unwrap().extend(new)
+                    testing::merge(annotations, &Value::Object(new))
                 }
                 Some(_) => restarts += 1,
                 None => return (annotations[WANTED[0]].clone(), restarts),

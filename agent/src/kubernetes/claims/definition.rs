@@ -1,6 +1,7 @@
 //! What is needed to create a deleted claim again, besides its name, class and size. It goes into restore points unencrypted. Pure.
 
-use crate::kubernetes::types::VolumeClaim;
+use crate::kubernetes::prelude::*;
+use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use quorate_proto::v1::Claim;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -18,13 +19,13 @@ pub struct Definition {
     pub access_modes: Vec<String>,
 }
 
-pub fn of(claim: &VolumeClaim) -> String {
-    let mut annotations = claim.metadata.annotations.0.clone();
+pub fn of(claim: &PersistentVolumeClaim) -> String {
+    let mut annotations = claim.annotations().clone();
     annotations.retain(|key, _| OWNERS.iter().any(|prefix| key.starts_with(prefix)));
     let definition = Definition {
-        labels: claim.metadata.labels.0.clone(),
+        labels: claim.labels().clone(),
         annotations,
-        access_modes: claim.spec.access_modes.clone(),
+        access_modes: items(&claim.spec().access_modes).to_vec(),
     };
     serde_json::json!(definition).to_string()
 }
@@ -52,6 +53,7 @@ pub fn parse(text: &str) -> Definition {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::kubernetes::testing;
     use serde_json::json;
 
     #[test]
@@ -59,7 +61,9 @@ mod tests {
         let annotations = json!({"meta.helm.sh/release-name": "wiki", "token": "hunter2"});
         let metadata = json!({"labels": {"app": "db"}, "annotations": annotations});
         let spec = json!({"accessModes": ["ReadWriteOncePod"]});
-        let definition = parse(&of(&json!({"metadata": metadata, "spec": spec}).into()));
+        let definition = parse(&of(&testing::object(
+            json!({"metadata": metadata, "spec": spec}),
+        )));
         let expected = Definition {
             labels: [("app".into(), "db".into())].into(),
             annotations: [("meta.helm.sh/release-name".into(), "wiki".into())].into(),

@@ -2,17 +2,17 @@
 
 use super::definition;
 use super::holds::{Record, is_placeholder};
-use super::objects::{self, NODE};
-use crate::kubernetes::types::{
-    PersistentVolume, ReclaimPolicy, StorageClass, StoragePhase, VolumeClaim,
-};
+use super::objects::{self, NODE, ReclaimPolicy};
+use crate::kubernetes::prelude::*;
+use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
+use k8s_openapi::api::storage::v1::StorageClass;
 use quorate_proto::v1::{Claim, ClaimPhase, Hold};
 use quorate_proto::volumes::{DirectoryPath, PROVISIONER};
 use std::collections::BTreeMap;
 
 #[derive(Default)]
 pub struct Objects {
-    pub claims: Vec<VolumeClaim>,
+    pub claims: Vec<PersistentVolumeClaim>,
     pub volumes: Vec<PersistentVolume>,
     /// By the UID of the claim.
     pub holds: BTreeMap<String, Record>,
@@ -23,23 +23,22 @@ pub struct Objects {
 
 impl Objects {
     pub fn entries(&self) -> Vec<Claim> {
-        let claims = BTreeMap::from_iter(self.claims.iter().map(|it| (&it.metadata.uid, it)));
-        let mut volumes =
-            BTreeMap::from_iter(self.volumes.iter().map(|it| (&it.metadata.name, it)));
+        let claims = BTreeMap::from_iter(self.claims.iter().map(|it| (it.uid_str(), it)));
+        let mut volumes = BTreeMap::from_iter(self.volumes.iter().map(|it| (it.name(), it)));
         let mut unpaired = claims.clone();
         let mut entries = Vec::new();
         for (uid, hold) in &self.holds {
-            let name = &hold.volume.metadata.name;
+            let name = hold.volume.name();
             if !volumes
                 .get(name)
                 .is_some_and(|live| hold.has_ended_with(live))
             {
                 let has_volume = volumes.remove(name).is_some_and(|it| !is_placeholder(it));
-                entries.push(self.held(hold, unpaired.remove(uid), has_volume));
+                entries.push(self.held(hold, unpaired.remove(uid.as_str()), has_volume));
             }
         }
         for volume in volumes.into_values() {
-            let uid = &volume.spec.claim_ref.uid;
+            let uid = objects::owner(volume).uid;
             let claim = claims.get(uid);
             if claim.is_some_and(|claim| objects::serves(volume, claim))
                 && unpaired.remove(uid).is_some()
@@ -59,7 +58,12 @@ impl Objects {
         entries
     }
 
-    fn held(&self, hold: &Record, claim: Option<&VolumeClaim>, has_volume: bool) -> Claim {
+    fn held(
+        &self,
+        hold: &Record,
+        claim: Option<&PersistentVolumeClaim>,
+        has_volume: bool,
+    ) -> Claim {
         let phase = claim.map_or(after_deletion(&hold.volume), |_| ClaimPhase::Bound);
         Claim {
             hold: Some(Hold {
@@ -75,10 +79,10 @@ impl Objects {
     /// A volume that no claim uses is listed if that tells what becomes of data on a node.
     fn unclaimed(&self, volume: &PersistentVolume, claim_is_deleted: bool) -> Option<Claim> {
         if claim_is_deleted {
-            let phase = match volume.status.phase {
-                StoragePhase::Released => after_deletion(volume),
+            let phase = match objects::is_released(volume) {
+                true => after_deletion(volume),
                 // Kubernetes has not confirmed the deletion yet.
-                StoragePhase::Bound | StoragePhase::Other => ClaimPhase::Bound,
+                false => ClaimPhase::Bound,
             };
             return volume
                 .is_local()
@@ -94,42 +98,40 @@ impl Objects {
     fn of_volume(
         &self,
         volume: &PersistentVolume,
-        claim: Option<&VolumeClaim>,
+        claim: Option<&PersistentVolumeClaim>,
         phase: ClaimPhase,
     ) -> Claim {
-        let owner = &volume.spec.claim_ref;
+        let owner = objects::owner(volume);
         let local_claim = claim.filter(|_| volume.is_local());
-        let size = claim.map_or(&volume.spec.capacity, |claim| {
-            &claim.spec.resources.requests
-        });
+        let size = claim.map_or(objects::capacity(volume), objects::requested_size);
         Claim {
             name: match owner.name.is_empty() {
-                true => volume.metadata.name.clone(),
+                true => volume.name_any(),
                 false => owner.qualified_name(),
             },
-            uid: owner.uid.clone(),
+            uid: owner.uid.to_owned(),
             phase: phase.into(),
-            storage_class: volume.spec.storage_class_name.clone(),
-            requested_bytes: objects::bytes(size.text("storage")),
+            storage_class: text(&volume.spec().storage_class_name).to_owned(),
+            requested_bytes: objects::bytes(size),
             source: objects::source(volume).into(),
             node: self.node_of(volume).unwrap_or_default().to_owned(),
             path: objects::path_on_node(volume).unwrap_or_default().to_owned(),
-            volume_uid: volume.metadata.uid.clone(),
+            volume_uid: volume.uid_str().to_owned(),
             definition: String::from_iter(local_claim.map(definition::of)),
             ..Claim::default()
         }
     }
 
     fn node_of<'a>(&'a self, volume: &'a PersistentVolume) -> Option<&'a str> {
-        volume.metadata.annotations.get(NODE).or_else(|| {
+        volume.annotation(NODE).or_else(|| {
             let (key, value) = volume.node_label()?;
             let name = self.node_names.get(&(key.to_owned(), value.to_owned()));
             Some(name.map_or(value, String::as_str))
         })
     }
 
-    fn without_volume(&self, claim: &VolumeClaim) -> Claim {
-        let is_bound = !claim.spec.volume_name.is_empty();
+    fn without_volume(&self, claim: &PersistentVolumeClaim) -> Claim {
+        let is_bound = !objects::volume_name(claim).is_empty();
         let refusal = self.refusal(claim).filter(|_| !is_bound);
         let node = objects::awaited_node(claim).filter(|_| refusal.is_none());
         let phase = match node {
@@ -138,11 +140,11 @@ impl Objects {
             None => ClaimPhase::Unbound,
         };
         Claim {
-            name: claim.metadata.qualified_name(),
-            uid: claim.metadata.uid.clone(),
+            name: claim.qualified_name(),
+            uid: claim.uid_str().to_owned(),
             phase: phase.into(),
             storage_class: objects::class_of(claim).unwrap_or_default().to_owned(),
-            requested_bytes: objects::bytes(claim.spec.resources.requests.text("storage")),
+            requested_bytes: objects::bytes(objects::requested_size(claim)),
             node: node.unwrap_or_default().to_owned(),
             refusal: refusal.unwrap_or_default(),
             ..Claim::default()
@@ -150,23 +152,23 @@ impl Objects {
     }
 
     /// `None` too for a claim that is meant for another provisioner.
-    fn refusal(&self, claim: &VolumeClaim) -> Option<String> {
+    fn refusal(&self, claim: &PersistentVolumeClaim) -> Option<String> {
         if objects::awaited_node(claim).is_some() {
             return objects::refusal(claim);
         }
         let name = objects::class_of(claim)?;
         let is_own =
-            |class: &&StorageClass| class.metadata.name == name && class.provisioner == PROVISIONER;
+            |class: &&StorageClass| class.name() == name && class.provisioner == PROVISIONER;
         let class = self.classes.iter().find(is_own)?;
         objects::refusal(claim).or_else(|| {
-            (class.volume_binding_mode == "Immediate")
+            (text(&class.volume_binding_mode) == "Immediate")
                 .then(|| format!("its class {name} lacks volumeBindingMode: WaitForFirstConsumer, so no node is chosen"))
         })
     }
 }
 
 fn after_deletion(volume: &PersistentVolume) -> ClaimPhase {
-    match volume.spec.persistent_volume_reclaim_policy {
+    match ReclaimPolicy::of_volume(volume) {
         ReclaimPolicy::Delete => ClaimPhase::Deleted,
         ReclaimPolicy::Retain => ClaimPhase::Retained,
     }
@@ -175,6 +177,7 @@ fn after_deletion(volume: &PersistentVolume) -> ClaimPhase {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::kubernetes::testing;
     use serde_json::json;
 
     const UID: &str = "0b1f6a52-3c1d-4c56-9d0e-5a7a1f7e9c11";
@@ -192,15 +195,15 @@ mod tests {
             (Some("disk"), UID, "Released", Bound),
             (Some("other"), UID, "Released", Retained),
         ] {
-            let claim =
-                |name| json!({"metadata": {"uid": UID}, "spec": {"volumeName": name}}).into();
+            let claim = |name| {
+                testing::object(json!({"metadata": {"uid": UID}, "spec": {"volumeName": name}}))
+            };
             let spec = json!({"claimRef": {"uid": owner}, "local": {"path": path}, "persistentVolumeReclaimPolicy": "Delete"});
             let all = Objects {
                 claims: named.map(claim).into_iter().collect(),
-                volumes: vec![
-                    json!({"metadata": {"name": "disk"}, "spec": spec, "status": {"phase": phase}})
-                        .into(),
-                ],
+                volumes: vec![testing::object(
+                    json!({"metadata": {"name": "disk"}, "spec": spec, "status": {"phase": phase}}),
+                )],
                 ..Objects::default()
             };
             let entry = all

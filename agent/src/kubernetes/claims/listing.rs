@@ -2,35 +2,41 @@
 
 use super::entries::Objects;
 use super::holds;
-use super::objects::{self, CLAIMS, CLASSES, NODE, VOLUMES};
-use crate::kubernetes::api::{Api, cached, percent_encode};
-use crate::kubernetes::objects::nodes::NODES;
-use crate::kubernetes::types::{Object, PersistentVolume, StorageClass, VolumeClaim};
+use super::objects::{self, ClaimRef, NODE};
+use crate::kubernetes::prelude::*;
+use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim};
+use k8s_openapi::api::storage::v1::StorageClass;
+use kube::Resource;
+use serde::de::DeserializeOwned;
+use std::fmt::Debug;
+
 use quorate_proto::v1::{Claim, ClaimListing, ClaimPhase, LocalClass, Problem, VolumeSource};
 use quorate_proto::volumes::{CLASS, MAX_CLAIMS, PROVISIONER};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// `nodes` are the names of the Nodes. There is no listing if it would be too long. Also returns how many objects it has read.
 pub async fn read(
-    api: &mut Api,
+    client: &Client,
     nodes: &[String],
 ) -> Result<(Option<ClaimListing>, usize), Problem> {
     // A hold begins before its volume goes, and ends after that is back. So one of the lists around the volumes has it.
-    let earlier_holds = holds::all(api).await?;
-    let volumes: Vec<PersistentVolume> = api.list_strictly(VOLUMES).await?;
+    let earlier_holds = holds::all(client).await?;
+    let volumes: Vec<PersistentVolume> = list(client).await?;
     // A claim is older than its volume. So a volume's claim that this list lacks has been deleted.
-    let claims: Vec<VolumeClaim> = api.list_strictly(CLAIMS).await?;
+    let claims: Vec<PersistentVolumeClaim> = list(client).await?;
     let count = claims.len() + volumes.len() + earlier_holds.len();
-    let holds = earlier_holds.into_iter().chain(holds::all(api).await?);
+    let holds = earlier_holds.into_iter().chain(holds::all(client).await?);
     let mut all = Objects {
         claims,
         volumes,
-        holds: holds.map(|hold| (hold.claim().uid.clone(), hold)).collect(),
-        classes: api.list_strictly(CLASSES).await?,
+        holds: holds
+            .map(|hold| (hold.claim().uid.to_owned(), hold))
+            .collect(),
+        classes: list(client).await?,
         node_names: BTreeMap::new(),
     };
-    add_late_volumes(api, &mut all).await?;
-    add_node_names(api, &mut all, nodes).await?;
+    add_late_volumes(client, &mut all).await?;
+    add_node_names(client, &mut all, nodes).await?;
     let is_other_default = |class: &StorageClass| !is_own(class) && objects::is_default(class);
     let listing = ClaimListing {
         claims: shortened(all.entries()),
@@ -41,6 +47,30 @@ pub async fn read(
         Some(listing).filter(|listing| listing.claims.len() <= MAX_CLAIMS),
         count,
     ))
+}
+
+/// All objects of a kind, without the managed fields, which take most of their memory.
+pub async fn list<K>(client: &Client) -> Result<Vec<K>, Problem>
+where
+    K: Resource<DynamicType = ()> + Clone + Debug + DeserializeOwned,
+{
+    let lighten = |mut object: K| {
+        object.meta_mut().managed_fields = None;
+        Some(object)
+    };
+    Api::all(client.clone())
+        .list_map(&in_small_pages(), lighten)
+        .await
+}
+
+/// Returns `None` if the claim has been deleted, also if a newer one has its name.
+pub async fn find_claim(
+    client: &Client,
+    wanted: ClaimRef<'_>,
+) -> Result<Option<PersistentVolumeClaim>, Problem> {
+    let claims = Api::<PersistentVolumeClaim>::namespaced(client.clone(), wanted.namespace);
+    let claim = claims.find(wanted.name).await?;
+    Ok(claim.filter(|it| it.uid_str() == wanted.uid))
 }
 
 /// A list that is too long leaves out the claims on network storage, for which quorate does nothing.
@@ -54,7 +84,7 @@ fn shortened(mut claims: Vec<Claim>) -> Vec<Claim> {
 }
 
 fn is_own(class: &StorageClass) -> bool {
-    class.metadata.name == CLASS && class.provisioner == PROVISIONER
+    class.name() == CLASS && class.provisioner == PROVISIONER
 }
 
 fn local_class(classes: &[StorageClass]) -> LocalClass {
@@ -66,18 +96,18 @@ fn local_class(classes: &[StorageClass]) -> LocalClass {
 }
 
 /// A claim may have got its volume after the volumes were listed.
-async fn add_late_volumes(api: &mut Api, all: &mut Objects) -> Result<(), Problem> {
-    let listed = BTreeSet::from_iter(all.volumes.iter().map(|volume| &volume.metadata.name));
+async fn add_late_volumes(client: &Client, all: &mut Objects) -> Result<(), Problem> {
+    let listed = BTreeSet::from_iter(all.volumes.iter().map(|volume| volume.name()));
     let unheld = all
         .claims
         .iter()
-        .filter(|claim| !all.holds.contains_key(&claim.metadata.uid));
+        .filter(|claim| !all.holds.contains_key(claim.uid_str()));
     let mut late = Vec::new();
     for claim in unheld {
-        let name = &claim.spec.volume_name;
+        let name = objects::volume_name(claim);
         if !name.is_empty() && !listed.contains(name) {
-            let volume = api
-                .get::<PersistentVolume>(&objects::volume_path(name))
+            let volume = Api::<PersistentVolume>::all(client.clone())
+                .find(name)
                 .await?;
             late.extend(volume.filter(|volume| objects::serves(volume, claim)));
         }
@@ -87,22 +117,29 @@ async fn add_late_volumes(api: &mut Api, all: &mut Objects) -> Result<(), Proble
 }
 
 /// Looks up the nodes that volumes name by a label whose value is not the node's name.
-async fn add_node_names(api: &mut Api, all: &mut Objects, nodes: &[String]) -> Result<(), Problem> {
+async fn add_node_names(
+    client: &Client,
+    all: &mut Objects,
+    nodes: &[String],
+) -> Result<(), Problem> {
     let saved = all.holds.values().map(|hold| &*hold.volume);
     let volumes = all.volumes.iter().chain(saved);
-    let foreign = volumes.filter(|volume| volume.metadata.annotations.get(NODE).is_none());
+    let foreign = volumes.filter(|volume| volume.annotation(NODE).is_none());
     let mut labels = BTreeSet::from_iter(foreign.filter_map(PersistentVolume::node_label));
     labels.retain(|(_, value)| !nodes.iter().any(|name| name == value));
     if labels.is_empty() {
         return Ok(());
     }
     for key in BTreeSet::from_iter(labels.iter().map(|(key, _)| *key)) {
-        let path = format!("{NODES}?labelSelector={}", percent_encode(key));
-        for Object { metadata } in api.list::<Object>(&cached(&path)).await? {
-            let value = metadata.labels.text(key);
+        let labelled = ListParams::default().labels(key);
+        for node in Api::<Slim<Node>>::all(client.clone())
+            .list_cached(&labelled)
+            .await?
+        {
+            let value = node.label(key).unwrap_or_default();
             if labels.contains(&(key, value)) {
                 all.node_names
-                    .insert((key.to_owned(), value.to_owned()), metadata.name);
+                    .insert((key.to_owned(), value.to_owned()), node.name_any());
             }
         }
     }

@@ -1,11 +1,13 @@
-//! What claims, volumes and storage classes say, and where they are in the API. Pure.
+//! What claims, volumes and storage classes say. Pure.
 
-use crate::kubernetes::api::percent_encode;
-use crate::kubernetes::types::{
-    Metadata, PersistentVolume, Pod, StorageClass, VolumeClaim, VolumeMode,
-};
+use crate::kubernetes::prelude::*;
+use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim, Pod};
+use k8s_openapi::api::storage::v1::StorageClass;
+use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use quorate_proto::v1::VolumeSource;
 use quorate_proto::volumes::{DirectoryPath, PROVISIONER};
+use serde::Serialize;
+use std::collections::BTreeMap;
 
 pub const CLAIMS: &str = "/api/v1/persistentvolumeclaims";
 pub const VOLUMES: &str = "/api/v1/persistentvolumes";
@@ -29,20 +31,95 @@ const AWAITED_PROVISIONER: &str = "volume.kubernetes.io/storage-provisioner";
 pub const CLASS_ANNOTATION: &str = "volume.beta.kubernetes.io/storage-class";
 const ONE_NODE_MODES: [&str; 2] = ["ReadWriteOnce", "ReadWriteOncePod"];
 
-/// `name` is `NAMESPACE/NAME`.
-pub fn claim_path(name: &str) -> String {
-    let (namespace, name) = name.split_once('/').unwrap_or_default();
-    let namespace = percent_encode(namespace);
-    let name = percent_encode(name);
-    format!("/api/v1/namespaces/{namespace}/persistentvolumeclaims/{name}")
+/// The deprecated policy Recycle counts as Retain.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub enum ReclaimPolicy {
+    Delete,
+    Retain,
 }
 
-pub fn volume_path(name: &str) -> String {
-    format!("{VOLUMES}/{}", percent_encode(name))
+impl ReclaimPolicy {
+    pub fn of_class(class: &StorageClass) -> Self {
+        Self::named(text(&class.reclaim_policy))
+    }
+
+    pub fn of_volume(volume: &PersistentVolume) -> Self {
+        Self::named(text(&volume.spec().persistent_volume_reclaim_policy))
+    }
+
+    fn named(name: &str) -> Self {
+        match name {
+            "Delete" => Self::Delete,
+            _ => Self::Retain,
+        }
+    }
 }
 
-pub fn class_path(name: &str) -> String {
-    format!("{CLASSES}/{}", percent_encode(name))
+/// Identifies a claim, which may have been deleted.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ClaimRef<'a> {
+    pub namespace: &'a str,
+    pub name: &'a str,
+    pub uid: &'a str,
+}
+
+impl<'a> ClaimRef<'a> {
+    pub fn to(claim: &'a PersistentVolumeClaim) -> Self {
+        ClaimRef {
+            namespace: claim.namespace_name(),
+            name: claim.name(),
+            uid: claim.uid_str(),
+        }
+    }
+
+    /// `name` is `NAMESPACE/NAME`.
+    pub fn named(name: &'a str, uid: &'a str) -> Self {
+        let (namespace, name) = name.split_once('/').unwrap_or(("", name));
+        ClaimRef {
+            namespace,
+            name,
+            uid,
+        }
+    }
+
+    pub fn qualified_name(&self) -> String {
+        format!("{}/{}", self.namespace, self.name)
+    }
+}
+
+/// The claim that a volume is reserved for. Its fields are empty if there is none.
+pub fn owner(volume: &PersistentVolume) -> ClaimRef<'_> {
+    let owner = volume.spec().claim_ref.as_ref();
+    owner.map_or_default(|it| ClaimRef {
+        namespace: text(&it.namespace),
+        name: text(&it.name),
+        uid: text(&it.uid),
+    })
+}
+
+/// Whether Kubernetes has seen the deletion of its claim. A volume fails if nothing can apply its policy after that.
+pub fn is_released(volume: &PersistentVolume) -> bool {
+    matches!(text(&volume.status().phase), "Released" | "Failed")
+}
+
+/// It is empty until the claim is bound.
+pub fn volume_name(claim: &PersistentVolumeClaim) -> &str {
+    text(&claim.spec().volume_name)
+}
+
+pub fn capacity(volume: &PersistentVolume) -> &str {
+    storage(&volume.spec().capacity).unwrap_or_default()
+}
+
+pub fn requested_size(claim: &PersistentVolumeClaim) -> &str {
+    let resources = claim.spec().resources.as_ref();
+    resources
+        .and_then(|it| storage(&it.requests))
+        .unwrap_or_default()
+}
+
+fn storage(amounts: &Option<BTreeMap<String, Quantity>>) -> Option<&str> {
+    Some(&amounts.as_ref()?.get("storage")?.0)
 }
 
 /// The name that every provisioner gives to the volume of a claim.
@@ -51,38 +128,36 @@ pub fn provisioned_name(claim_uid: &str) -> String {
 }
 
 pub fn is_default(class: &StorageClass) -> bool {
-    let annotations = &class.metadata.annotations;
     DEFAULT_CLASS
         .iter()
-        .any(|key| annotations.text(key) == "true")
+        .any(|key| class.annotation(key) == Some("true"))
 }
 
 /// `None` stands for the default class, and an empty name for no class.
-pub fn class_of(claim: &VolumeClaim) -> Option<&str> {
-    let annotated = claim.metadata.annotations.get(CLASS_ANNOTATION);
-    annotated.or(claim.spec.storage_class_name.as_deref())
+pub fn class_of(claim: &PersistentVolumeClaim) -> Option<&str> {
+    let annotated = claim.annotation(CLASS_ANNOTATION);
+    annotated.or(claim.spec().storage_class_name.as_deref())
 }
 
 /// The node on which the claim waits for quorate to create a volume.
-pub fn awaited_node(claim: &VolumeClaim) -> Option<&str> {
-    let annotations = &claim.metadata.annotations;
-    let waits = claim.spec.volume_name.is_empty()
-        && !claim.metadata.is_terminating()
-        && annotations.text(AWAITED_PROVISIONER) == PROVISIONER;
-    let node = annotations.get(SELECTED_NODE);
+pub fn awaited_node(claim: &PersistentVolumeClaim) -> Option<&str> {
+    let waits = volume_name(claim).is_empty()
+        && !claim.is_terminating()
+        && claim.annotation(AWAITED_PROVISIONER) == Some(PROVISIONER);
+    let node = claim.annotation(SELECTED_NODE);
     node.filter(|node| waits && !node.is_empty())
 }
 
 /// Why a directory cannot serve the claim.
-pub fn refusal(claim: &VolumeClaim) -> Option<String> {
-    let spec = &claim.spec;
-    let mut modes = spec.access_modes.iter();
+pub fn refusal(claim: &PersistentVolumeClaim) -> Option<String> {
+    let spec = claim.spec();
+    let mut modes = items(&spec.access_modes).iter();
     if let Some(mode) = modes.find(|mode| !ONE_NODE_MODES.contains(&mode.as_str())) {
         return Some(format!(
             "it asks for the access mode {mode}, and a directory is on one node"
         ));
     }
-    let reason = if spec.volume_mode == VolumeMode::Block {
+    let reason = if text(&spec.volume_mode) == "Block" {
         "it asks for a block device, and the class has only directories"
     } else if spec.selector.is_some() {
         "it has a selector, which only an existing volume can match"
@@ -95,31 +170,26 @@ pub fn refusal(claim: &VolumeClaim) -> Option<String> {
 }
 
 /// Whether the volume is reserved for this very claim, which has no other.
-pub fn serves(volume: &PersistentVolume, claim: &VolumeClaim) -> bool {
-    let name = &claim.spec.volume_name;
-    volume.spec.claim_ref.uid == claim.metadata.uid
-        && (name.is_empty() || *name == volume.metadata.name)
+pub fn serves(volume: &PersistentVolume, claim: &PersistentVolumeClaim) -> bool {
+    let name = volume_name(claim);
+    owner(volume).uid == claim.uid_str() && (name.is_empty() || name == volume.name())
 }
 
 pub fn is_provisioned_by_quorate(volume: &PersistentVolume) -> bool {
-    volume.metadata.annotations.text(PROVISIONED_BY) == PROVISIONER
+    volume.annotation(PROVISIONED_BY) == Some(PROVISIONER)
 }
 
 /// The path of a `local` or `hostPath` volume.
 pub fn path_on_node(volume: &PersistentVolume) -> Option<&str> {
-    let source = volume
-        .spec
-        .local
-        .as_ref()
-        .or(volume.spec.host_path.as_ref());
-    source.map(|source| source.path.as_str())
+    let local = volume.spec().local.as_ref().map(|it| &*it.path);
+    local.or(volume.spec().host_path.as_ref().map(|it| &*it.path))
 }
 
 pub fn source(volume: &PersistentVolume) -> VolumeSource {
     let is_own = |path| is_provisioned_by_quorate(volume) && DirectoryPath::parse(path).is_some();
     match path_on_node(volume) {
         _ if !volume.is_local() => VolumeSource::Unspecified,
-        _ if volume.spec.volume_mode == VolumeMode::Block => VolumeSource::Block,
+        _ if text(&volume.spec().volume_mode) == "Block" => VolumeSource::Block,
         Some(path) if is_own(path) => VolumeSource::Own,
         Some(_) => VolumeSource::Path,
         None => VolumeSource::Driver,
@@ -127,19 +197,18 @@ pub fn source(volume: &PersistentVolume) -> VolumeSource {
 }
 
 /// The name of the claim that Kubernetes creates for a generic ephemeral volume of a pod.
-pub fn ephemeral_claim(pod: &Metadata, volume: &str) -> String {
-    format!("{}-{volume}", pod.name)
+pub fn ephemeral_claim(pod: &str, volume: &str) -> String {
+    format!("{pod}-{volume}")
 }
 
 /// `claim` is a name in the pod's namespace.
 pub fn mounts(pod: &Pod, claim: &str) -> bool {
     let mut ephemeral = pod
-        .spec
-        .volumes
+        .volumes()
         .iter()
         .filter(|volume| volume.ephemeral.is_some());
     pod.claims().any(|name| name == claim)
-        || ephemeral.any(|volume| ephemeral_claim(&pod.metadata, &volume.name) == claim)
+        || ephemeral.any(|volume| ephemeral_claim(pod.name(), &volume.name) == claim)
 }
 
 /// The amount of a Kubernetes quantity, rounded up. It is 0 for any other text.
@@ -161,6 +230,7 @@ pub fn bytes(quantity: &str) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::kubernetes::testing;
     use serde_json::json;
 
     #[test]
@@ -184,7 +254,7 @@ mod tests {
             (json!({"selector": {}}), true),
             (json!({"dataSourceRef": {"name": "snapshot"}}), true),
         ] {
-            let claim = json!({"spec": spec}).into();
+            let claim = testing::object(json!({"spec": spec}));
             assert_eq!(refusal(&claim).is_some(), is_refused, "{spec}");
         }
     }

@@ -105,7 +105,7 @@ impl From<Pod> for Replica {
 fn mount(pod: &Pod, volume: &Volume) -> Option<Mount> {
     let name = match (&volume.persistent_volume_claim, volume.ephemeral) {
         (Some(source), _) => source.claim_name.clone(),
-        (None, Some(_)) => ephemeral_claim(&serde_json::json!(pod.metadata).into(), &volume.name), // BRIDGE
+        (None, Some(_)) => ephemeral_claim(pod.name(), &volume.name),
         (None, None) => return None,
     };
     let excluded = pod.annotation(EXCLUDED);

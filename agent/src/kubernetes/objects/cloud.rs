@@ -1,6 +1,7 @@
 //! Reads from a Node what a cloud controller manager has done with it.
 
-use crate::kubernetes::types::Node;
+use crate::kubernetes::prelude::*;
+use k8s_openapi::api::core::v1::Node;
 use quorate_proto::v1::{Code, Problem};
 
 /// A kubelet with `--cloud-provider=external` registers with this taint, and the controller removes it.
@@ -14,15 +15,14 @@ const COPIED_LABELS: [(&str, &str); 3] = [
 ];
 
 pub fn is_uninitialized(node: &Node) -> bool {
-    node.spec
-        .taints
+    items(&node.spec().taints)
         .iter()
         .any(|taint| taint.key == UNINITIALIZED)
 }
 
 pub fn owns_label(node: &Node, key: &str) -> bool {
-    let has = |source: &str| node.metadata.labels.get(source).is_some();
-    !node.spec.provider_id.is_empty()
+    let has = |source: &str| node.label(source).is_some();
+    !text(&node.spec().provider_id).is_empty()
         && COPIED_LABELS
             .iter()
             .any(|(copy, source)| *copy == key && has(source))

@@ -1,23 +1,33 @@
 //! Reads and patches kube-public/cluster-info. A joining worker verifies it by a signature that the controller manager adds.
 
-use super::{required, unusable};
+use super::{config_value, required, unusable};
 use crate::json::array;
 use crate::kubernetes::kubeconfig::{split_url, with_ca, with_server};
-use crate::kubernetes::types::ConfigMap;
+use crate::kubernetes::prelude::*;
+use k8s_openapi::api::core::v1::ConfigMap;
 use quorate_proto::v1::Problem;
 use serde_json::{Value, json};
 
+pub const NAME: &str = "cluster-info";
+#[cfg(test)]
 pub const PATH: &str = "/api/v1/namespaces/kube-public/configmaps/cluster-info";
 const KEY: &str = "kubeconfig";
 const SIGNATURE: &str = "jws-kubeconfig-";
 
+pub fn api(client: &Client) -> Api<ConfigMap> {
+    Api::namespaced(client.clone(), "kube-public")
+}
+
+pub fn kubeconfig(object: &ConfigMap) -> Result<&str, Problem> {
+    required(object, KEY)
+}
+
 /// The server, as `https://host:port`.
 pub fn server(object: &ConfigMap) -> Result<String, Problem> {
-    let text = required(object, PATH, KEY)?;
-    match servers(text).as_slice() {
+    match servers(kubeconfig(object)?).as_slice() {
         [one] => Ok(one.clone()),
         several => Err(unusable(
-            PATH,
+            object,
             format!("its kubeconfig has {} clusters", several.len()),
         )),
     }
@@ -33,25 +43,22 @@ pub fn server_patch(object: &ConfigMap, wanted: &str) -> Result<Option<Value>, P
     if server(object)? == wanted {
         return Ok(None);
     }
-    let changed = with_server(object.data.text(KEY), wanted);
+    let changed = with_server(kubeconfig(object)?, wanted);
     if servers(&changed) != [wanted] {
         return Err(unusable(
-            PATH,
+            object,
             "the server field is not on a line of its own",
         ));
     }
     let patch = kubeconfig_patch(object, &changed);
-    Ok(Some(object.metadata.unless_changed(patch)))
+    Ok(Some(object.unless_changed(patch)))
 }
 
 /// A patch that sets the CAs, unless they are set.
 pub fn ca_patch(object: &ConfigMap, ca_pem: &str) -> Option<Value> {
-    let changed = with_ca(object.data.text(KEY), ca_pem);
-    (changed != object.data.text(KEY)).then(|| {
-        object
-            .metadata
-            .unless_changed(kubeconfig_patch(object, &changed))
-    })
+    let present = config_value(object, KEY)?;
+    let changed = with_ca(present, ca_pem);
+    (changed != present).then(|| object.unless_changed(kubeconfig_patch(object, &changed)))
 }
 
 /// A patch that replaces the kubeconfig and removes the signatures of the old one, so that the controller manager signs the new one.
@@ -65,7 +72,7 @@ pub fn kubeconfig_patch(object: &ConfigMap, text: &str) -> Value {
 
 /// The IDs of the tokens that have signed the ConfigMap.
 pub fn signer_ids(object: &ConfigMap) -> Vec<String> {
-    let keys = object.data.0.keys();
+    let keys = object.data.iter().flat_map(|data| data.keys());
     keys.filter_map(|key| key.strip_prefix(SIGNATURE))
         .map(str::to_owned)
         .collect()
@@ -83,6 +90,7 @@ fn servers(text: &str) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::kubernetes::testing;
 
     const TEXT: &str = "apiVersion: v1
 clusters:
@@ -98,10 +106,10 @@ users: null
 
     #[test]
     fn changing_the_server_removes_the_signatures() {
-        let object: ConfigMap = json!({"metadata": {"resourceVersion": "9"}, "data": {
-            KEY: TEXT, "jws-kubeconfig-aaaaaa": "x", "jws-kubeconfig-bbbbbb": "y", "other": "z",
-        }})
-        .into();
+        let object: ConfigMap =
+            testing::object(json!({"metadata": {"resourceVersion": "9"}, "data": {
+                KEY: TEXT, "jws-kubeconfig-aaaaaa": "x", "jws-kubeconfig-bbbbbb": "y", "other": "z",
+            }}));
         assert_eq!(endpoint(&object), Some(("10.77.0.50".to_owned(), 6443)));
         assert_eq!(signer_ids(&object), ["aaaaaa", "bbbbbb"]);
         assert_eq!(
@@ -111,7 +119,10 @@ users: null
         let six = server_patch(&object, "https://[fd00::50]:6443")
             .unwrap()
             .unwrap();
-        assert_eq!(endpoint(&six.into()), Some(("fd00::50".to_owned(), 6443)));
+        assert_eq!(
+            endpoint(&testing::object(six)),
+            Some(("fd00::50".to_owned(), 6443))
+        );
         let patch = server_patch(&object, "https://lb:6443").unwrap().unwrap();
         assert_eq!(patch["metadata"]["resourceVersion"], "9");
         let data = patch["data"].as_object().unwrap();
@@ -129,7 +140,7 @@ users: null
             "- cluster: {server: \"https://b:1\"}\n  name: b\ncontexts: null",
         );
         for text in ["clusters: []", "a: [", &two] {
-            let object = json!({"data": {KEY: text}}).into();
+            let object = testing::object(json!({"data": {KEY: text}}));
             assert_eq!(server(&object).unwrap_err().code, "cluster-object");
         }
         assert!(server(&ConfigMap::default()).is_err());

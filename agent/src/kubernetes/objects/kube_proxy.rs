@@ -1,15 +1,23 @@
 //! Reads and patches kube-proxy's ConfigMap and DaemonSet, and finds the endpoint that each of its pods was started with.
 
-use super::{required, unusable};
+use super::pods::BriefPod;
+use super::{config_value, required, unusable};
 use crate::kubernetes::kubeconfig::{current_server, split_url, with_endpoint};
-use crate::kubernetes::types::{ConfigMap, Pod};
+use crate::kubernetes::prelude::*;
+use k8s_openapi::api::apps::v1::DaemonSet;
+use k8s_openapi::api::core::v1::ConfigMap;
 use quorate_proto::v1::Problem;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 
+/// The name of the ConfigMap and of the DaemonSet in kube-system.
+pub const NAME: &str = "kube-proxy";
+#[cfg(test)]
 pub const PATH: &str = "/api/v1/namespaces/kube-system/configmaps/kube-proxy";
+#[cfg(test)]
 pub const DAEMON_SET: &str = "/apis/apps/v1/namespaces/kube-system/daemonsets/kube-proxy";
+#[cfg(test)]
 pub const PODS: &str = "/api/v1/namespaces/kube-system/pods?labelSelector=k8s-app%3Dkube-proxy";
 /// An annotation on the pod template, and so on each pod, that holds the endpoint that the pod was started with.
 pub const ANNOTATION: &str = "quorate.dev/endpoint";
@@ -20,20 +28,25 @@ const KEY: &str = "kubeconfig.conf";
 /// kubeadm sets this annotation on a configuration that it generated and may regenerate during an upgrade.
 const HASH: &str = "kubeadm.kubernetes.io/component-config.hash";
 
+/// Selects its pods in kube-system.
+pub fn pods() -> ListParams {
+    ListParams::default().labels("k8s-app=kube-proxy")
+}
+
 pub fn endpoint(object: &ConfigMap) -> Option<(String, u16)> {
-    split_url(&current_server(object.data.get(KEY)?).ok()?)
+    split_url(&current_server(config_value(object, KEY)?).ok()?)
 }
 
 /// A patch that sets the server.
 pub fn server_patch(object: &ConfigMap, wanted: &str) -> Result<Option<Value>, Problem> {
-    let text = required(object, PATH, KEY)?;
-    let changed = with_endpoint(text, wanted).map_err(|reason| unusable(PATH, reason))?;
+    let text = required(object, KEY)?;
+    let changed = with_endpoint(text, wanted).map_err(|reason| unusable(object, reason))?;
     Ok(changed.map(|it| data_patch(object, KEY, &it)))
 }
 
 /// A patch that sets the mode to iptables, if it is left to kube-proxy's default.
 pub fn mode_patch(object: &ConfigMap) -> Option<Value> {
-    let text = object.data.get(SETTINGS)?;
+    let text = config_value(object, SETTINGS)?;
     let settings: Value = quorate_proto::yaml::from_str(text).ok()?;
     if settings["mode"].as_str().is_some_and(|it| !it.is_empty()) {
         return None;
@@ -57,15 +70,15 @@ pub fn settings_patch(
     [before, after]: [&Value; 2],
 ) -> Result<Option<Value>, Problem> {
     let settings = |object| {
-        let parsed = quorate_proto::yaml::from_str(required(object, PATH, SETTINGS)?).ok();
+        let parsed = quorate_proto::yaml::from_str(required(object, SETTINGS)?).ok();
         parsed
             .filter(Value::is_object)
-            .ok_or_else(|| unusable(PATH, format!("{SETTINGS} is not valid YAML")))
+            .ok_or_else(|| unusable(object, format!("{SETTINGS} is not valid YAML")))
     };
     let current = settings(object)?;
     let mut wanted = current.clone();
     take_changes(&mut wanted, &settings(generated)?, before, after);
-    let text = crate::json::to_yaml(&wanted).map_err(|reason| unusable(PATH, reason))?;
+    let text = crate::json::to_yaml(&wanted).map_err(|reason| unusable(object, reason))?;
     Ok((wanted != current).then(|| data_patch(object, SETTINGS, &text)))
 }
 
@@ -96,24 +109,46 @@ fn take_changes(current: &mut Value, generated: &Value, before: &Value, after: &
 /// kubeadm's hash is updated only if it matched, because a mismatch records a manual edit.
 fn data_patch(object: &ConfigMap, key: &str, changed: &str) -> Value {
     let mut patch = json!({"data": {key: changed}});
-    if object.metadata.annotations.text(HASH) == hash(object) {
+    if object.annotation(HASH) == Some(&hash(object)) {
         let mut after = object.clone();
-        after.data.0.insert(key.to_owned(), changed.to_owned());
+        after
+            .data
+            .get_or_insert_default()
+            .insert(key.to_owned(), changed.to_owned());
         patch["metadata"] = json!({"annotations": {HASH: hash(&after)}});
     }
-    object.metadata.unless_changed(patch)
+    object.unless_changed(patch)
 }
 
 /// Hashes all values in key order, as kubeadm does.
 fn hash(object: &ConfigMap) -> String {
     let mut sum = Sha256::new();
-    object.data.0.values().for_each(|it| sum.update(it));
+    object
+        .data
+        .iter()
+        .flatten()
+        .for_each(|(_, it)| sum.update(it));
     format!("sha256:{}", hex::encode(sum.finalize()))
 }
 
-/// The endpoint that a pod was started with, or that a template gives its pods.
-pub fn endpoint_of(pod: &Pod) -> &str {
-    pod.metadata.annotations.text(ANNOTATION)
+/// The endpoint that a pod was started with.
+pub fn endpoint_of(pod: &BriefPod) -> &str {
+    pod.annotation(ANNOTATION).unwrap_or_default()
+}
+
+/// The endpoint that the template gives its pods.
+pub fn template_endpoint(daemon_set: &DaemonSet) -> Option<&str> {
+    let template = daemon_set.spec().template.metadata.as_ref()?;
+    template
+        .annotations
+        .as_ref()?
+        .get(ANNOTATION)
+        .map(String::as_str)
+}
+
+/// Whether the controller has seen the newest spec.
+pub fn is_observed(daemon_set: &DaemonSet) -> bool {
+    daemon_set.status().observed_generation >= daemon_set.metadata.generation
 }
 
 pub fn template_patch(endpoint: &str) -> Value {
@@ -139,23 +174,23 @@ pub fn request_patch(daemon_set: &Value) -> Option<Value> {
 }
 
 /// Maps each node to the endpoint of its ready pod. Terminating pods are ignored.
-pub fn ready_by_node<'a>(pods: impl IntoIterator<Item = &'a Pod>) -> BTreeMap<String, String> {
+pub fn ready_by_node<'a>(pods: impl IntoIterator<Item = &'a BriefPod>) -> BTreeMap<String, String> {
     pods.into_iter()
-        .filter(|pod| {
-            pod.is_ready() && !pod.metadata.is_terminating() && !pod.spec.node_name.is_empty()
-        })
-        .map(|pod| (pod.spec.node_name.clone(), endpoint_of(pod).to_owned()))
+        .filter(|pod| pod.is_ready() && !pod.is_terminating() && !pod.node_name().is_empty())
+        .map(|pod| (pod.node_name().to_owned(), endpoint_of(pod).to_owned()))
         .collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::kubernetes::testing;
 
     #[test]
     fn a_changed_setting_keeps_the_edits_of_the_others() {
-        let map =
-            |settings: Value| ConfigMap::from(json!({"data": {SETTINGS: settings.to_string()}}));
+        let map = |settings: Value| {
+            testing::object::<ConfigMap>(json!({"data": {SETTINGS: settings.to_string()}}))
+        };
         let live = map(
             json!({"mode": "ipvs", "ipvs": {"scheduler": "lc", "strictARP": true}, "featureGates": {"A": true, "Own": true}}),
         );
@@ -200,7 +235,7 @@ users:
 ";
 
     fn object(value: &str) -> ConfigMap {
-        ConfigMap::from(json!({
+        testing::object::<ConfigMap>(json!({
             "metadata": {"resourceVersion": "3", "annotations": {HASH: value}},
             "data": {"kubeconfig.conf": CONF, "config.conf": "mode: nftables\n"},
         }))
@@ -233,12 +268,15 @@ users:
         let moved = CONF.replace("10.77.0.50", "lb");
         assert_eq!(patch["data"], json!({KEY: moved}));
         let mut after = object("");
-        after.data.0.insert(KEY.to_owned(), moved);
+        after
+            .data
+            .get_or_insert_default()
+            .insert(KEY.to_owned(), moved);
         assert_eq!(patch["metadata"]["annotations"][HASH], hash(&after));
         assert_eq!(endpoint(&after), Some(("lb".to_owned(), 6443)));
 
         let six = server_patch(&object(&right), "https://[fd00::50]:6443").unwrap();
-        let six = endpoint(&six.unwrap().into());
+        let six = endpoint(&testing::object(six.unwrap()));
         assert_eq!(six, Some(("fd00::50".to_owned(), 6443)));
 
         let edited = server_patch(&object("sha256:0"), "https://lb:6443").unwrap();
@@ -264,15 +302,15 @@ users:
             pod("d", "n4", Some("lb:1"), "True", true),
             pod("e", "n4", None, "False", false),
         ]
-        .map(Pod::from);
+        .map(testing::object::<BriefPod>);
         let ready = ready_by_node(&pods);
         let expected = [("n1", "lb:1"), ("n2", "")];
         assert_eq!(
             ready,
             expected.map(|(a, b)| (a.to_owned(), b.to_owned())).into()
         );
-        let template = template_patch("lb:1")["spec"]["template"].take();
-        assert_eq!(endpoint_of(&template.into()), "lb:1");
+        let patched = testing::object(template_patch("lb:1"));
+        assert_eq!(template_endpoint(&patched), Some("lb:1"));
     }
 
     #[test]
@@ -289,7 +327,8 @@ users:
             (r#"{"mode": ""}"#, Some(r#"{"mode":"iptables"}"#)),
             ("mode: nftables\n", None),
         ] {
-            let patch = mode_patch(&json!({"data": {SETTINGS: before}}).into()).unwrap_or_default();
+            let patch = mode_patch(&testing::object(json!({"data": {SETTINGS: before}})))
+                .unwrap_or_default();
             assert_eq!(patch["data"][SETTINGS].as_str(), after);
         }
     }

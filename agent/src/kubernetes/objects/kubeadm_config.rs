@@ -2,11 +2,15 @@
 
 use super::{required, unusable};
 use crate::json::array;
-use crate::kubernetes::types::ConfigMap;
+use crate::kubernetes::prelude::*;
+use k8s_openapi::api::core::v1::ConfigMap;
 use quorate_pki::Name;
 use quorate_proto::v1::Problem;
 use serde_json::{Value, json};
 
+/// The name of the ConfigMap in kube-system.
+pub const NAME: &str = "kubeadm-config";
+#[cfg(test)]
 pub const PATH: &str = "/api/v1/namespaces/kube-system/configmaps/kubeadm-config";
 const KEY: &str = "ClusterConfiguration";
 
@@ -71,9 +75,9 @@ fn replacement(
     if configuration == *before {
         return Ok(None);
     }
-    let yaml = crate::json::to_yaml(&configuration).map_err(|reason| unusable(PATH, reason))?;
+    let yaml = crate::json::to_yaml(&configuration).map_err(|reason| unusable(object, reason))?;
     let patch = json!({"data": {KEY: yaml}});
-    Ok(Some(object.metadata.unless_changed(patch)))
+    Ok(Some(object.unless_changed(patch)))
 }
 
 /// The present names followed by the added ones, without those in `drop`. Different spellings of a name count as one.
@@ -103,16 +107,17 @@ pub fn cert_sans(configuration: &Value) -> Vec<String> {
 }
 
 fn parse(object: &ConfigMap) -> Result<Value, Problem> {
-    let text = required(object, PATH, KEY)?;
+    let text = required(object, KEY)?;
     quorate_proto::yaml::from_str(text)
         .ok()
         .filter(Value::is_object)
-        .ok_or_else(|| unusable(PATH, format!("its {KEY} is not YAML")))
+        .ok_or_else(|| unusable(object, format!("its {KEY} is not YAML")))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::kubernetes::testing;
     use crate::testing::fixtures::strings;
 
     /// As kubeadm 1.33 writes it.
@@ -134,7 +139,7 @@ networking:
 ";
 
     fn object(text: &str) -> ConfigMap {
-        json!({"metadata": {"resourceVersion": "7"}, "data": {KEY: text}}).into()
+        testing::object(json!({"metadata": {"resourceVersion": "7"}, "data": {KEY: text}}))
     }
 
     #[test]

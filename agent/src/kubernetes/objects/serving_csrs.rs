@@ -1,45 +1,53 @@
 //! Reads the kubelets' requests for serving certificates.
 
-use crate::kubernetes::types::{ConditionType, Csr};
+use crate::kubernetes::prelude::*;
+use k8s_openapi::api::certificates::v1::CertificateSigningRequest;
 
+#[cfg(test)]
 pub const PATH: &str = "/apis/certificates.k8s.io/v1/certificatesigningrequests";
-/// Lists only the requests for kubelet serving certificates.
+#[cfg(test)]
 pub const LIST: &str = "/apis/certificates.k8s.io/v1/certificatesigningrequests?fieldSelector=spec.signerName%3Dkubernetes.io%2Fkubelet-serving";
 const SIGNER: &str = "kubernetes.io/kubelet-serving";
 const USER: &str = "system:node:";
 
+/// Selects the requests for kubelet serving certificates.
+pub fn for_serving() -> ListParams {
+    ListParams::default().fields(&format!("spec.signerName={SIGNER}"))
+}
+
 /// The requests that have not been approved, denied or issued, and have not failed.
-pub fn pending(all: &[Csr]) -> impl Iterator<Item = &Csr> {
+pub fn pending(
+    all: &[CertificateSigningRequest],
+) -> impl Iterator<Item = &CertificateSigningRequest> {
     all.iter()
         .filter(|it| it.spec.signer_name == SIGNER && !is_decided(it))
 }
 
 /// The requesting node, according to the authenticated user name.
-pub fn node(request: &Csr) -> Option<&str> {
-    request.spec.username.strip_prefix(USER)
+pub fn node(request: &CertificateSigningRequest) -> Option<&str> {
+    text(&request.spec.username).strip_prefix(USER)
 }
 
 /// The nodes that have a pending request, without duplicates.
-pub fn nodes(all: &[Csr]) -> Vec<String> {
+pub fn nodes(all: &[CertificateSigningRequest]) -> Vec<String> {
     let mut nodes: Vec<String> = pending(all).filter_map(node).map(str::to_owned).collect();
     nodes.sort_unstable();
     nodes.dedup();
     nodes
 }
 
-fn is_decided(request: &Csr) -> bool {
-    let decisions = [
-        ConditionType::Approved,
-        ConditionType::Denied,
-        ConditionType::Failed,
-    ];
-    let has = |it| request.status.conditions.get(it).is_some();
-    decisions.into_iter().any(has) || request.status.certificate.is_some()
+fn is_decided(request: &CertificateSigningRequest) -> bool {
+    request.status.as_ref().is_some_and(|status| {
+        let mut conditions = items(&status.conditions).iter();
+        status.certificate.is_some()
+            || conditions.any(|it| matches!(&*it.type_, "Approved" | "Denied" | "Failed"))
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::kubernetes::testing;
     use serde_json::json;
 
     #[test]
@@ -63,7 +71,7 @@ mod tests {
             ),
             request("admin", SIGNER, None),
         ]
-        .map(Csr::from);
+        .map(testing::object::<CertificateSigningRequest>);
         assert_eq!(nodes(&list), ["n1", "n2"]);
         assert_eq!(pending(&list).count(), 4);
     }

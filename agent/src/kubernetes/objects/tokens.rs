@@ -1,17 +1,24 @@
 //! Finds the bootstrap tokens that sign cluster-info, and those that users can join nodes with.
 
-use super::cluster_info;
-use crate::kubernetes::types::{ConfigMap, Secret};
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
+use super::{cluster_info, in_system};
+use crate::kubernetes::prelude::*;
 use jiff::Timestamp;
+use k8s_openapi::api::core::v1::{ConfigMap, Secret};
+use quorate_proto::v1::Problem;
 
-/// Lists only the Secrets of bootstrap tokens.
+const TYPE: &str = "bootstrap.kubernetes.io/token";
+#[cfg(test)]
 pub const TOKENS: &str =
     "/api/v1/namespaces/kube-system/secrets?fieldSelector=type%3Dbootstrap.kubernetes.io%2Ftoken";
 
 /// The prefix of the description of each token that quorate creates for a join.
 pub const DESCRIPTION_PREFIX: &str = "made by quorate for the join of node";
+
+/// The Secrets of the bootstrap tokens.
+pub async fn list(client: &Client) -> Result<Vec<Secret>, Problem> {
+    let of_type = ListParams::default().fields(&format!("type={TYPE}"));
+    in_system(client).list_all(&of_type).await
+}
 
 /// The IDs of the unexpired signing tokens in a list of Secrets. The token secrets are not read.
 pub fn signing_ids(list: &[Secret], now: Timestamp) -> Vec<String> {
@@ -47,8 +54,8 @@ fn unexpired<'a>(
     usage: &str,
 ) -> impl Iterator<Item = &'a Secret> {
     list.iter()
-        .filter(|secret| secret.r#type == "bootstrap.kubernetes.io/token")
-        .filter(|secret| !secret.metadata.is_terminating())
+        .filter(|secret| text(&secret.type_) == TYPE)
+        .filter(|secret| !secret.is_terminating())
         .filter(move |secret| field(secret, usage).as_deref() == Some("true"))
         .filter(move |secret| is_unexpired(secret, now))
 }
@@ -62,14 +69,15 @@ fn is_unexpired(secret: &Secret, now: Timestamp) -> bool {
 }
 
 pub fn field(secret: &Secret, name: &str) -> Option<String> {
-    let bytes = STANDARD.decode(secret.data.get(name)?).ok()?;
-    String::from_utf8(bytes).ok()
+    String::from_utf8(secret.data.as_ref()?.get(name)?.0.clone()).ok()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::Value;
+    use crate::kubernetes::testing;
+    use base64::Engine;
+    use base64::engine::general_purpose::STANDARD;
     use serde_json::json;
 
     #[test]
@@ -77,11 +85,12 @@ mod tests {
         let now: Timestamp = "2026-11-21T12:00:00Z".parse().unwrap();
         let secret = |id: &str, signs: &str, expiry: Option<&str>| {
             let encode = |text: &str| json!(STANDARD.encode(text));
-            json!({"type": "bootstrap.kubernetes.io/token", "data": {
-                "token-id": encode(id),
-                "usage-bootstrap-signing": encode(signs),
-                "expiration": expiry.map_or(Value::Null, encode),
-            }})
+            let mut data =
+                json!({"token-id": encode(id), "usage-bootstrap-signing": encode(signs)});
+            if let Some(expiry) = expiry {
+                data["expiration"] = encode(expiry);
+            }
+            json!({"type": TYPE, "data": data})
         };
         let mut other = secret("other1", "true", None);
         other["type"] = json!("Opaque");
@@ -93,7 +102,7 @@ mod tests {
             secret("broken", "true", Some("soon")),
             other,
         ]
-        .map(Secret::from);
+        .map(testing::object::<Secret>);
         assert_eq!(signing_ids(&list, now), ["alive1", "always"]);
 
         assert!(
@@ -108,7 +117,8 @@ mod tests {
             secret
         };
         let ours = format!("{DESCRIPTION_PREFIX} w1");
-        let list = [joins("theirs", "for Bob"), joins("ours01", &ours)].map(Secret::from);
+        let list =
+            [joins("theirs", "for Bob"), joins("ours01", &ours)].map(testing::object::<Secret>);
         assert_eq!(foreign_join_ids(&list, now), ["theirs"]);
     }
 }

@@ -1,11 +1,12 @@
 //! Reads the API objects that refer to the endpoint through this node's API server, and caches them.
 
-use crate::kubernetes::api::{Api, cached};
 use crate::kubernetes::endpoint;
-use crate::kubernetes::objects::tokens::{self, TOKENS};
+use crate::kubernetes::objects::in_system;
+use crate::kubernetes::objects::tokens;
 use crate::kubernetes::objects::{
     cluster_info, cni_settings, kube_proxy, kubeadm_config, serving_csrs,
 };
+use crate::kubernetes::prelude::*;
 use crate::observe::Changed;
 use crate::paths::Paths;
 use jiff::Timestamp;
@@ -98,9 +99,9 @@ impl Cached {
 async fn read(paths: &Paths) -> Result<ClusterObjects, Problem> {
     let mut view = ClusterObjects::default();
     let discovery = async {
-        let mut api = Api::new(paths)?;
-        if let Some(info) = api.get(cluster_info::PATH).await? {
-            let list = api.list(TOKENS).await?;
+        let client = &client::admin(paths)?;
+        if let Some(info) = cluster_info::api(client).find(cluster_info::NAME).await? {
+            let list = tokens::list(client).await?;
             view.info_endpoint = text(cluster_info::endpoint(&info));
             view.info_signed = tokens::unsigned(&info, &list) == 0;
             view.join_tokens = tokens::foreign_join_ids(&list, Timestamp::now());
@@ -108,28 +109,26 @@ async fn read(paths: &Paths) -> Result<ClusterObjects, Problem> {
         Ok::<(), Problem>(())
     };
     let of_nodes = async {
-        let mut api = Api::new(paths)?;
-        if let Some(object) = api.get(kube_proxy::PATH).await? {
+        let client = &client::admin(paths)?;
+        if let Some(object) = in_system(client).find(kube_proxy::NAME).await? {
             view.proxy_endpoint = text(kube_proxy::endpoint(&object));
-            let pods = api.list(&cached(kube_proxy::PODS)).await?;
+            let pods = in_system(client).list_cached(&kube_proxy::pods()).await?;
             view.proxies = kube_proxy::ready_by_node(&pods);
         }
-        let requests = api.list(&cached(serving_csrs::LIST)).await?;
+        let requests = Api::all(client.clone())
+            .list_cached(&serving_csrs::for_serving())
+            .await?;
         view.serving_requests = serving_csrs::nodes(&requests);
         Ok(())
     };
     let settings = async {
-        let mut api = Api::new(paths)?;
-        if let Some(object) = api.get(kubeadm_config::PATH).await? {
+        let client = &client::admin(paths)?;
+        if let Some(object) = in_system(client).find(kubeadm_config::NAME).await? {
             let config = kubeadm_config::read(&object)?;
             view.kubeadm_endpoint = config.endpoint;
             view.kubeadm_names = config.names;
         }
-        for path in cni_settings::PATHS {
-            if let Some(object) = api.get(&cached(path)).await? {
-                view.outside.extend(cni_settings::find(path, object));
-            }
-        }
+        view.outside = cni_settings::read(client).await?;
         Ok(())
     };
     tokio::try_join!(discovery, of_nodes, settings)?;

@@ -86,7 +86,7 @@ async fn list(paths: &Paths, nodes: &[String]) -> Result<(Option<ClaimListing>, 
     if markers::load(paths)?.finished.is_empty() {
         return Ok((None, 0));
     }
-    listing::read(&mut Api::new(paths)?, nodes).await
+    listing::read(&Api::new(paths)?.kube(), nodes).await
 }
 
 #[cfg(test)]

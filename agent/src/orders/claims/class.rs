@@ -1,15 +1,16 @@
 //! Creates quorate's storage class, and ends its being a default.
 
 use crate::context::Context;
-use crate::kubernetes::api::Api;
-use crate::kubernetes::claims::objects::{self, CLASSES, DEFAULT_CLASS};
-use crate::kubernetes::types::{Metadata, StorageClass};
+use crate::kubernetes::claims::objects::{self, DEFAULT_CLASS};
+use crate::kubernetes::fields::own_metadata;
+use crate::kubernetes::prelude::*;
+use k8s_openapi::api::storage::v1::StorageClass;
 use quorate_proto::v1::{Code, LocalClass, Problem};
 use quorate_proto::volumes::{CLASS, PROVISIONER};
 use serde_json::{Value, json};
 
 /// An existing class is never made a default, because a person may have chosen to have none.
-pub async fn ensure(context: &Context, api: &mut Api, wanted: LocalClass) -> Result<(), Problem> {
+pub async fn ensure(context: &Context, client: &Client, wanted: LocalClass) -> Result<(), Problem> {
     if wanted == LocalClass::Absent {
         return Ok(());
     }
@@ -20,22 +21,26 @@ pub async fn ensure(context: &Context, api: &mut Api, wanted: LocalClass) -> Res
         let removals = Value::from_iter(DEFAULT_CLASS.map(|key| (key, Value::Null)));
         let patch = json!({"metadata": {"annotations": removals}});
         let steps_down = wanted == LocalClass::Present && objects::is_default(class);
-        Ok(steps_down.then(|| class.metadata.unless_changed(patch)))
+        Ok(steps_down.then(|| class.unless_changed(patch)))
     };
-    if api.update(&objects::class_path(CLASS), change).await? {
+    let classes = Api::<StorageClass>::all(client.clone());
+    if classes.update(CLASS, change).await? {
         return Ok(());
     }
-    let mut class = json!({
-        "metadata": Metadata::own(CLASS),
-        "provisioner": PROVISIONER,
-        "reclaimPolicy": "Delete",
-        "volumeBindingMode": "WaitForFirstConsumer",
-    });
-    let others: Vec<StorageClass> = api.list_strictly(CLASSES).await?;
+    let mut class = StorageClass {
+        metadata: own_metadata(CLASS),
+        provisioner: PROVISIONER.to_owned(),
+        reclaim_policy: Some("Delete".to_owned()),
+        volume_binding_mode: Some("WaitForFirstConsumer".to_owned()),
+        ..StorageClass::default()
+    };
+    let others = classes.list_all(&everything()).await?;
     if wanted == LocalClass::Default && !others.iter().any(objects::is_default) {
-        class["metadata"]["annotations"] = json!({DEFAULT_CLASS[0]: "true"});
+        class
+            .annotations_mut()
+            .insert(DEFAULT_CLASS[0].to_owned(), "true".to_owned());
     }
-    if api.create(CLASSES, &class).await?.is_some() {
+    if classes.create_if_absent(&class).await?.is_some() {
         context.say(format!("created the storage class {CLASS}"));
     }
     Ok(())

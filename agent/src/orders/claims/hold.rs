@@ -3,12 +3,14 @@
 
 use super::users;
 use crate::context::Context;
-use crate::json::Verbatim;
-use crate::kubernetes::api::{ATTEMPTS, Api, conflict};
+use crate::kubernetes::calls::{ATTEMPTS, conflict};
 use crate::kubernetes::claims::holds::{self, Flag, Record, is_placeholder};
-use crate::kubernetes::claims::objects;
-use crate::kubernetes::types::{PersistentVolume, VolumeClaim};
+use crate::kubernetes::claims::listing::find_claim;
+use crate::kubernetes::claims::objects::{self, ClaimRef};
+use crate::kubernetes::prelude::*;
+use crate::kubernetes::slim::Verbatim;
 use crate::orders::problems::Problems;
+use k8s_openapi::api::core::v1::PersistentVolume;
 use quorate_proto::v1::{Claim, Code, Problem};
 use serde_json::{Value, json};
 
@@ -21,91 +23,97 @@ enum Target {
 }
 
 /// Holds none of the claims if one is refused, because the pods of the others would be stopped in vain.
-pub async fn run(context: &Context, api: &mut Api, items: &[Claim]) -> Result<(), Problem> {
+pub async fn run(context: &Context, client: &Client, items: &[Claim]) -> Result<(), Problem> {
     let mut targets = Vec::new();
     for item in items {
-        targets.extend(target(api, item).await?);
+        targets.extend(target(client, item).await?);
     }
     let mut problems = Problems::default();
     let mut records = Vec::new();
     for target in targets {
         records.extend(match target {
             Target::Held(record) => Some(record),
-            Target::Unheld(volume) => problems.note(holds::create(api, &volume, &[]).await),
+            Target::Unheld(volume) => problems.note(holds::create(client, &volume, &[]).await),
         });
     }
-    problems.note(finish(context, api, &records).await);
+    problems.note(finish(context, client, &records).await);
     problems.first()
 }
 
 /// `None` if the item is out of date.
-async fn target(api: &mut Api, item: &Claim) -> Result<Option<Target>, Problem> {
-    if let Some(record) = holds::of_claim(api, &item.uid).await? {
-        let is_meant = record.volume.metadata.uid == item.volume_uid;
+async fn target(client: &Client, item: &Claim) -> Result<Option<Target>, Problem> {
+    if let Some(record) = holds::of_claim(client, &item.uid).await? {
+        let is_meant = record.volume.uid_str() == item.volume_uid;
         return Ok(is_meant.then_some(Target::Held(record)));
     }
-    let claim: VolumeClaim = api.get_or_empty(&objects::claim_path(&item.name)).await?;
-    if claim.metadata.uid != item.uid {
+    let Some(claim) = find_claim(client, ClaimRef::named(&item.name, &item.uid)).await? else {
         return Ok(None);
-    }
-    let name = match claim.spec.volume_name.as_str() {
+    };
+    let name = match objects::volume_name(&claim) {
         "" => objects::provisioned_name(&item.uid),
         name => name.to_owned(),
     };
-    let volume: Verbatim<PersistentVolume> = api.get_or_empty(&objects::volume_path(&name)).await?;
-    if volume.metadata.uid != item.volume_uid || !objects::serves(&volume, &claim) {
+    let volumes = Api::<Verbatim<PersistentVolume>>::all(client.clone());
+    let volume = volumes.find(&name).await?;
+    let Some(volume) =
+        volume.filter(|it| it.uid_str() == item.volume_uid && objects::serves(it, &claim))
+    else {
         return Ok(None);
-    }
-    users::ensure_replaceable(api, &claim.metadata).await?;
+    };
+    users::ensure_replaceable(client, ClaimRef::to(&claim)).await?;
     Ok(Some(Target::Unheld(volume)))
 }
 
 /// Sets all the volumes aside first, so that a pod with several of them is stopped once.
-pub async fn finish(context: &Context, api: &mut Api, records: &[Record]) -> Result<(), Problem> {
+pub async fn finish(context: &Context, client: &Client, records: &[Record]) -> Result<(), Problem> {
     let mut problems = Problems::default();
     let mut held = Vec::new();
     for record in records {
-        if problems.note(set_aside(api, record).await) == Some(true) {
+        if problems.note(set_aside(client, record).await) == Some(true) {
             held.push(record);
         }
     }
     let mut stopping = Vec::new();
     for record in held {
-        let pods = problems.note(users::stop(context, api, record).await);
+        let pods = problems.note(users::stop(context, client, record).await);
         stopping.extend(pods.map(|pods| (record, pods)));
     }
     for (record, pods) in stopping {
         if problems
-            .note(users::await_end(context, api, record, &pods).await)
+            .note(users::await_end(context, client, record, &pods).await)
             .is_some()
         {
-            problems.note(record.set(api, Flag::Stopped).await);
+            problems.note(record.set(client, Flag::Stopped).await);
         }
     }
     problems.first()
 }
 
 /// Replaces the volume with the placeholder. Returns false if the hold has ended meanwhile.
-pub async fn set_aside(api: &mut Api, record: &Record) -> Result<bool, Problem> {
-    replace_volume(api, record, &record.placeholder()).await
+pub async fn set_aside(client: &Client, record: &Record) -> Result<bool, Problem> {
+    replace_volume(client, record, &record.placeholder()).await
 }
 
 /// Gives the volume's name to `new`. Returns true once a wanted placeholder has it, and false once the hold has ended.
 ///
 /// Each write follows a new read, because another delivery of the order, or a chart, may take the name at any time.
-pub async fn replace_volume(api: &mut Api, record: &Record, new: &Value) -> Result<bool, Problem> {
-    let path = record.volume_path();
-    let wants_placeholder = is_placeholder(&new.clone().into());
+pub async fn replace_volume(
+    client: &Client,
+    record: &Record,
+    new: &Value,
+) -> Result<bool, Problem> {
+    let volumes = Api::<PersistentVolume>::all(client.clone());
+    let name = record.volume.name();
+    let wants_placeholder = *new == record.placeholder();
     for _ in 0..MAX_READS {
-        let Some(object) = api.get::<Value>(&path).await? else {
-            if !record.create_volume(api, new).await? {
+        let Some(live) = volumes.find(name).await? else {
+            if !record.create_volume(client, new).await? {
                 return Ok(false);
             }
             continue;
         };
         // Not read as a `ReclaimPolicy`, in which Recycle counts as Retain.
-        let is_retained = object["spec"]["persistentVolumeReclaimPolicy"] == "Retain";
-        let live = PersistentVolume::from(object);
+        let is_retained = text(&live.spec().persistent_volume_reclaim_policy) == "Retain";
         if record.has_ended_with(&live) {
             return Ok(false);
         }
@@ -116,26 +124,29 @@ pub async fn replace_volume(api: &mut Api, record: &Record, new: &Value) -> Resu
         let patch = if !is_retained {
             // Otherwise its provisioner would delete the data with it.
             json!({"spec": {"persistentVolumeReclaimPolicy": "Retain"}})
-        } else if live.metadata.is_terminating() {
+        } else if live.is_terminating() {
             // Any earlier, a controller would put its finalizer back.
             json!({"metadata": {"finalizers": null}})
         } else {
-            api.delete_unless_changed(&path, &live.metadata).await?;
+            volumes
+                .delete_if_present(name, &live.if_unchanged())
+                .await?;
             continue;
         };
-        api.merge_if_present(&path, &live.metadata.unless_changed(patch))
+        volumes
+            .merge_if_present(name, &live.unless_changed(patch))
             .await?;
     }
-    Err(conflict(&path))
+    Err(conflict(&volumes.path(name)))
 }
 
 /// A chart or a person may have created a volume of that name again.
 fn ensure_no_other_claim(record: &Record, live: &PersistentVolume) -> Result<(), Problem> {
-    let owner = &live.spec.claim_ref;
+    let owner = objects::owner(live);
     if owner.uid.is_empty() || owner.uid == record.claim().uid {
         return Ok(());
     }
-    let name = &live.metadata.name;
+    let name = live.name();
     let what = format!(
         "the claim {} cannot get its volume {name} back",
         record.claim().qualified_name()
@@ -150,11 +161,11 @@ fn ensure_no_other_claim(record: &Record, live: &PersistentVolume) -> Result<(),
 }
 
 /// Finishes the releases that were interrupted after they had created the volume.
-pub async fn delete_ended(api: &mut Api) -> Result<(), Problem> {
-    for record in holds::all(api).await? {
-        let live: PersistentVolume = api.get_or_empty(&record.volume_path()).await?;
-        if record.has_ended_with(&live) {
-            record.delete(api).await?;
+pub async fn delete_ended(client: &Client) -> Result<(), Problem> {
+    for record in holds::all(client).await? {
+        let live = record.live_volume(client).await?;
+        if live.is_some_and(|live| record.has_ended_with(&live)) {
+            record.delete(client).await?;
         }
     }
     Ok(())
@@ -163,18 +174,19 @@ pub async fn delete_ended(api: &mut Api) -> Result<(), Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::kubernetes::testing;
     use crate::kubernetes::testing::FakeApi;
     use hyper::Method;
 
     #[tokio::test]
     async fn a_volume_is_set_aside_while_another_delivery_replaces_it() {
         let fake = FakeApi::start().await;
-        let mut api = fake.client();
-        let path = objects::volume_path("data");
+        let client = &fake.kube();
+        let path = "/api/v1/persistentvolumes/data";
         let spec = json!({"claimRef": {"uid": "1"}, "persistentVolumeReclaimPolicy": "Delete"});
-        fake.put(&path, json!({"metadata": {"name": "data"}, "spec": spec}));
-        let volume = fake.get(&path).into();
-        let record = holds::create(&mut api, &volume, &[]).await.unwrap();
+        fake.put(path, json!({"metadata": {"name": "data"}, "spec": spec}));
+        let volume = testing::object(fake.get(path));
+        let record = holds::create(client, &volume, &[]).await.unwrap();
 
         fake.before(Box::new(|method, path, objects| {
             if *method == Method::PATCH {
@@ -188,7 +200,7 @@ mod tests {
                 objects.insert(path.to_owned(), placeholder.clone());
             }
         }));
-        assert_eq!(set_aside(&mut api, &record).await, Ok(true));
-        assert_eq!(fake.get(&path)["metadata"]["uid"], "theirs");
+        assert_eq!(set_aside(client, &record).await, Ok(true));
+        assert_eq!(fake.get(path)["metadata"]["uid"], "theirs");
     }
 }

@@ -1,16 +1,16 @@
 //! Builds the PersistentVolume of a directory on a node.
 
-use crate::kubernetes::api::Api;
-use crate::kubernetes::claims::objects::{NODE, PROVISIONED_BY};
-use crate::kubernetes::objects::nodes::{HOSTNAME, node_path};
-use crate::kubernetes::types::{Metadata, Object, ReclaimPolicy};
+use crate::kubernetes::claims::objects::{ClaimRef, NODE, PROVISIONED_BY, ReclaimPolicy};
+use crate::kubernetes::objects::nodes::HOSTNAME;
+use crate::kubernetes::prelude::*;
+use k8s_openapi::api::core::v1::Node;
 use quorate_proto::v1::Problem;
 use quorate_proto::volumes::PROVISIONER;
 use serde_json::{Value, json};
 
 pub struct OwnVolume<'a> {
     pub name: &'a str,
-    pub claim: &'a Metadata,
+    pub claim: ClaimRef<'a>,
     pub class: &'a str,
     pub policy: ReclaimPolicy,
     pub size: &'a str,
@@ -22,10 +22,15 @@ pub struct OwnVolume<'a> {
 }
 
 impl OwnVolume<'_> {
-    pub async fn object(&self, api: &mut Api) -> Result<Value, Problem> {
+    pub async fn object(&self, client: &Client) -> Result<Value, Problem> {
         // The nodes of a restored cluster may not have joined yet.
-        let node: Object = api.get_or_empty(&node_path(self.node)).await?;
-        let hostname = node.metadata.labels.get(HOSTNAME).unwrap_or(self.node);
+        let node = Api::<Slim<Node>>::all(client.clone())
+            .find(self.node)
+            .await?;
+        let hostname = node
+            .as_ref()
+            .and_then(|it| it.label(HOSTNAME))
+            .unwrap_or(self.node);
         let on_node = json!({"key": HOSTNAME, "operator": "In", "values": [hostname]});
         let mut spec = json!({
             "claimRef": {

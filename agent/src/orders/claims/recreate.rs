@@ -2,19 +2,19 @@
 
 use super::own_volume::OwnVolume;
 use crate::context::{Context, malformed};
-use crate::kubernetes::api::Api;
 use crate::kubernetes::claims::definition;
-use crate::kubernetes::claims::objects::{self, VOLUMES};
-use crate::kubernetes::types::{
-    Metadata, PersistentVolume, ReclaimPolicy, StorageClass, VolumeClaim,
-};
+use crate::kubernetes::claims::objects::{self, ClaimRef, ReclaimPolicy};
+use crate::kubernetes::prelude::*;
+use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
+use k8s_openapi::api::storage::v1::StorageClass;
 use quorate_proto::v1::{Claim, Code, Problem};
 use quorate_proto::volumes::DirectoryPath;
 use serde_json::{Value, json};
 
-pub async fn run(context: &Context, api: &mut Api, item: &Claim) -> Result<(), Problem> {
+pub async fn run(context: &Context, client: &Client, item: &Claim) -> Result<(), Problem> {
     let id = DirectoryPath::parse(&item.path).and_then(|path| path.id);
-    let (Some(id), Some((namespace, name))) = (id, item.name.split_once('/')) else {
+    let owner = ClaimRef::named(&item.name, "");
+    let Some(id) = id.filter(|_| !owner.namespace.is_empty()) else {
         return Err(malformed(format!(
             "{:?} is no restored directory",
             item.path
@@ -25,27 +25,25 @@ pub async fn run(context: &Context, api: &mut Api, item: &Claim) -> Result<(), P
     let size = item.requested_bytes.to_string();
     let class = match item.storage_class.as_str() {
         "" => None,
-        name => api.get::<StorageClass>(&objects::class_path(name)).await?,
+        name => Api::<StorageClass>::all(client.clone()).find(name).await?,
     };
-    let owner = Metadata {
-        name: name.to_owned(),
-        namespace: namespace.to_owned(),
-        ..Metadata::default()
-    };
+
     let own = OwnVolume {
         name: &volume,
-        claim: &owner,
+        claim: owner,
         class: &item.storage_class,
-        policy: class.map_or(ReclaimPolicy::Retain, |class| class.reclaim_policy),
+        policy: class
+            .as_ref()
+            .map_or(ReclaimPolicy::Retain, ReclaimPolicy::of_class),
         size: &size,
         access_modes: &definition.access_modes,
         node: &item.node,
         path: &item.path,
         is_host_path: false,
     };
-    let of_volume = own.object(api).await?;
+    let of_volume = own.object(client).await?;
     let of_claim = json!({
-        "metadata": {"name": name, "labels": definition.labels, "annotations": definition.annotations},
+        "metadata": {"name": owner.name, "labels": definition.labels, "annotations": definition.annotations},
         "spec": {
             "volumeName": volume,
             "storageClassName": item.storage_class,
@@ -55,17 +53,18 @@ pub async fn run(context: &Context, api: &mut Api, item: &Claim) -> Result<(), P
     });
 
     // The volume comes first. It is reserved for the claim's name, so an interruption leaves no claim without its data.
-    api.create(VOLUMES, &of_volume).await?;
-    let path = objects::volume_path(&volume);
-    let uid = match create_claim(api, item, &volume, &of_claim).await {
+    let volumes = Api::<PersistentVolume>::all(client.clone());
+    volumes.create_from(&of_volume).await?;
+    let uid = match create_claim(client, owner, &volume, &of_claim).await {
         Ok(uid) => uid,
         Err(problem) => {
-            delete_unless_bound(api, &path).await?;
+            delete_unless_bound(&volumes, &volume).await?;
             return Err(problem);
         }
     };
     // Kubernetes may otherwise bind them only at its next resynchronization.
-    api.merge(&path, &json!({"spec": {"claimRef": {"uid": uid}}}))
+    volumes
+        .merge(&volume, &json!({"spec": {"claimRef": {"uid": uid}}}))
         .await?;
     context.say(format!("created {} again on {}", item.name, item.node));
     Ok(())
@@ -73,29 +72,32 @@ pub async fn run(context: &Context, api: &mut Api, item: &Claim) -> Result<(), P
 
 /// Returns its UID. Fails if the name belongs to a claim with another volume.
 async fn create_claim(
-    api: &mut Api,
-    item: &Claim,
+    client: &Client,
+    claim: ClaimRef<'_>,
     volume: &str,
     object: &Value,
 ) -> Result<String, Problem> {
-    let path = objects::claim_path(&item.name);
-    let (claims, _) = path.rsplit_once('/').unwrap_or_default();
-    api.create(claims, object).await?;
-    let live: VolumeClaim = api.get_or_empty(&path).await?;
-    if live.spec.volume_name != volume {
-        let what = format!("something else has created {} meanwhile", item.name);
+    let claims = Api::<PersistentVolumeClaim>::namespaced(client.clone(), claim.namespace);
+    claims.create_from(object).await?;
+    let live = claims.find(claim.name).await?;
+    let Some(live) = live.filter(|it| objects::volume_name(it) == volume) else {
+        let what = format!(
+            "something else has created {} meanwhile",
+            claim.qualified_name()
+        );
         return Err(Problem::new(Code::VolumeInUse, what).next("run the command again"));
-    }
-    Ok(live.metadata.uid)
+    };
+    Ok(live.uid_str().to_owned())
 }
 
 /// A request that has failed may still have created the claim.
-async fn delete_unless_bound(api: &mut Api, path: &str) -> Result<(), Problem> {
-    match api.get::<PersistentVolume>(path).await? {
-        Some(volume) if volume.spec.claim_ref.uid.is_empty() => api
-            .delete_unless_changed(path, &volume.metadata)
-            .await
-            .map(drop),
-        Some(_) | None => Ok(()),
+async fn delete_unless_bound(volumes: &Api<PersistentVolume>, name: &str) -> Result<(), Problem> {
+    if let Some(volume) = volumes.find(name).await?
+        && objects::owner(&volume).uid.is_empty()
+    {
+        volumes
+            .delete_if_present(name, &volume.if_unchanged())
+            .await?;
     }
+    Ok(())
 }

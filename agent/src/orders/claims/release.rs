@@ -3,11 +3,13 @@
 use super::hold;
 use super::own_volume::OwnVolume;
 use crate::context::{Context, malformed};
-use crate::kubernetes::api::{ATTEMPTS, Api, conflict};
+use crate::kubernetes::calls::{ATTEMPTS, conflict};
 use crate::kubernetes::claims::holds::{self, RELEASED_FROM, Record, is_placeholder};
-use crate::kubernetes::claims::objects;
-use crate::kubernetes::types::{PersistentVolume, StoragePhase, VolumeClaim};
+use crate::kubernetes::claims::listing::find_claim;
+use crate::kubernetes::claims::objects::{self, ReclaimPolicy};
+use crate::kubernetes::prelude::*;
 use crate::orders::problems::Problems;
+use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
 use quorate_proto::v1::{Claim, Problem};
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -25,28 +27,31 @@ const GIVEN_METADATA: [&str; 5] = [
 const BIND_TIMEOUT: Duration = Duration::from_secs(3);
 const POLL: Duration = Duration::from_millis(100);
 
-pub async fn run(context: &Context, api: &mut Api, items: &[Claim]) -> Result<(), Problem> {
+pub async fn run(context: &Context, client: &Client, items: &[Claim]) -> Result<(), Problem> {
     let mut problems = Problems::default();
     let mut released = Vec::new();
     let mut moves = Vec::new();
     for item in items {
-        let Some(record) = problems.note(current_hold(api, item).await).flatten() else {
+        let Some(record) = problems.note(current_hold(client, item).await).flatten() else {
             continue;
         };
         if !item.path.is_empty() {
             moves.push((item, record));
-        } else if problems.note(put_back(api, &record).await).is_some() {
+        } else if problems.note(put_back(client, &record).await).is_some() {
             released.push(record);
         }
     }
     // A pod must not start with the new data of one claim and the old data of another.
     let records = Vec::from_iter(moves.iter().map(|(_, record)| record.clone()));
     if problems
-        .note(hold::finish(context, api, &records).await)
+        .note(hold::finish(context, client, &records).await)
         .is_some()
     {
         for (item, record) in moves {
-            if problems.note(point_at(api, &record, item).await).is_some() {
+            if problems
+                .note(point_at(client, &record, item).await)
+                .is_some()
+            {
                 released.push(record);
             }
         }
@@ -57,115 +62,106 @@ pub async fn run(context: &Context, api: &mut Api, items: &[Claim]) -> Result<()
             record.claim().qualified_name()
         ));
     }
-    let _ = tokio::time::timeout(BIND_TIMEOUT, hasten_binding(api, &released)).await;
+    let _ = tokio::time::timeout(BIND_TIMEOUT, hasten_binding(client, &released)).await;
     problems.first()
 }
 
-async fn current_hold(api: &mut Api, item: &Claim) -> Result<Option<Record>, Problem> {
+async fn current_hold(client: &Client, item: &Claim) -> Result<Option<Record>, Problem> {
     if !item.path.is_empty() && item.node.is_empty() {
         return Err(malformed(format!(
             "the new volume of {} has no node",
             item.name
         )));
     }
-    let record = holds::of_claim(api, &item.uid).await?;
+    let record = holds::of_claim(client, &item.uid).await?;
     Ok(record.filter(|record| item.hold.as_ref().is_some_and(|hold| hold.id == record.id)))
 }
 
 /// Works however far the hold has got, and stops no pod.
-async fn put_back(api: &mut Api, record: &Record) -> Result<(), Problem> {
-    let saved = Value::from(record.volume.clone());
-    let path = record.volume_path();
+async fn put_back(client: &Client, record: &Record) -> Result<(), Problem> {
+    let saved = record.volume.json();
+    let volumes = Api::<PersistentVolume>::all(client.clone());
+    let name = record.volume.name();
     for _ in 0..ATTEMPTS {
-        match api.get::<PersistentVolume>(&path).await? {
-            Some(live) if record.has_ended_with(&live) => return record.delete(api).await,
-            Some(live) if !is_placeholder(&live) && !live.metadata.is_terminating() => {
+        match volumes.find(name).await? {
+            Some(live) if record.has_ended_with(&live) => return record.delete(client).await,
+            Some(live) if !is_placeholder(&live) && !live.is_terminating() => {
                 let mut patch = json!({"metadata": {"annotations": {RELEASED_FROM: record.id}}});
                 // A volume that something else has created keeps its own policy.
-                if live.metadata.uid == record.volume.metadata.uid {
+                if live.uid_str() == record.volume.uid_str() {
                     patch["spec"][POLICY] = saved["spec"][POLICY].clone();
                 }
-                api.merge_if_present(&path, &live.metadata.unless_changed(patch))
+                volumes
+                    .merge_if_present(name, &live.unless_changed(patch))
                     .await?;
             }
             Some(_) | None => {
                 let metadata = GIVEN_METADATA.map(|key| (key, saved["metadata"][key].clone()));
                 let volume = json!({"metadata": Value::from_iter(metadata), "spec": saved["spec"]});
-                return end_with(api, record, volume).await;
+                return end_with(client, record, volume).await;
             }
         }
     }
-    Err(conflict(&path))
+    Err(conflict(&volumes.path(name)))
 }
 
-async fn point_at(api: &mut Api, record: &Record, item: &Claim) -> Result<(), Problem> {
+async fn point_at(client: &Client, record: &Record, item: &Claim) -> Result<(), Problem> {
     let saved = &record.volume;
     let volume = OwnVolume {
-        name: &saved.metadata.name,
+        name: saved.name(),
         claim: record.claim(),
-        class: &saved.spec.storage_class_name,
-        policy: saved.spec.persistent_volume_reclaim_policy,
-        size: saved.spec.capacity.text("storage"),
-        access_modes: &saved.spec.access_modes,
+        class: text(&saved.spec().storage_class_name),
+        policy: ReclaimPolicy::of_volume(saved),
+        size: objects::capacity(saved),
+        access_modes: items(&saved.spec().access_modes),
         node: &item.node,
         path: &item.path,
-        is_host_path: saved.spec.host_path.is_some(),
+        is_host_path: saved.spec().host_path.is_some(),
     };
-    let mut object = volume.object(api).await?;
+    let mut object = volume.object(client).await?;
     // The scheduler would take the labels of the old place for further constraints.
     let is_place = |key: &str| {
         ["/zone", "/region", "/hostname"]
             .iter()
             .any(|end| key.ends_with(end))
     };
-    for (key, value) in saved
-        .metadata
-        .labels
-        .0
-        .iter()
-        .filter(|(key, _)| !is_place(key))
-    {
+    for (key, value) in saved.labels().iter().filter(|(key, _)| !is_place(key)) {
         object["metadata"]["labels"][key] = json!(value);
     }
     // Helm refuses a volume of its chart that lacks these.
-    let annotations = saved.metadata.annotations.0.iter();
+    let annotations = saved.annotations().iter();
     for (key, value) in annotations.filter(|(key, _)| key.contains("helm.sh/")) {
         object["metadata"]["annotations"][key] = json!(value);
     }
-    end_with(api, record, object).await
+    end_with(client, record, object).await
 }
 
 /// Gives the name to this volume, and deletes the record. Does nothing if another delivery of the order has ended the hold.
-async fn end_with(api: &mut Api, record: &Record, mut volume: Value) -> Result<(), Problem> {
+async fn end_with(client: &Client, record: &Record, mut volume: Value) -> Result<(), Problem> {
     volume["metadata"]["annotations"][RELEASED_FROM] = json!(record.id);
-    hold::replace_volume(api, record, &volume).await?;
-    record.delete(api).await
+    hold::replace_volume(client, record, &volume).await?;
+    record.delete(client).await
 }
 
 /// A new volume does not make the controller manager look at a Lost claim, and a change of the claim does. The claim's new phase then
 /// makes the scheduler try its pods again.
-async fn hasten_binding(api: &mut Api, released: &[Record]) -> Result<(), Problem> {
+async fn hasten_binding(client: &Client, released: &[Record]) -> Result<(), Problem> {
+    let is_known = |volume: PersistentVolume| {
+        text(&volume.status().phase) == "Bound" || objects::is_released(&volume)
+    };
     for record in released {
-        let path = objects::claim_path(&record.claim().qualified_name());
-        let is_lost = |claim: &VolumeClaim| {
-            claim.metadata.uid == record.claim().uid && claim.status.phase != StoragePhase::Bound
-        };
-        if !is_lost(&api.get_or_empty(&path).await?) {
+        let owner = record.claim();
+        let claim = find_claim(client, owner).await?;
+        if claim.is_none_or(|it| text(&it.status().phase) == "Bound") {
             continue;
         }
         // The phase shows that the controller manager knows the volume.
-        loop {
-            let volume: PersistentVolume = api.get_or_empty(&record.volume_path()).await?;
-            if volume.status.phase != StoragePhase::Other {
-                break;
-            }
+        while !record.live_volume(client).await?.is_some_and(is_known) {
             tokio::time::sleep(POLL).await;
         }
-        api.merge(
-            &path,
-            &json!({"metadata": {"annotations": {RELEASED_FROM: record.id}}}),
-        )
-        .await?;
+        let patch = json!({"metadata": {"annotations": {RELEASED_FROM: record.id}}});
+        let claims = Api::<PersistentVolumeClaim>::namespaced(client.clone(), owner.namespace);
+        claims.merge(owner.name, &patch).await?;
     }
     Ok(())
 }

@@ -2,13 +2,13 @@
 
 use super::{hold, webhooks};
 use crate::context::Context;
-use crate::json::Verbatim;
 use crate::kubeadm::static_pod::Component;
 use crate::kubeadm::wait;
-use crate::kubernetes::api::Api;
 use crate::kubernetes::claims::holds::{self, Flag};
-use crate::kubernetes::claims::objects::{self, CLAIMS, VOLUMES};
-use crate::kubernetes::types::{PersistentVolume, VolumeClaim};
+use crate::kubernetes::claims::{listing, objects};
+use crate::kubernetes::prelude::*;
+use crate::kubernetes::slim::Verbatim;
+use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
 use quorate_proto::v1::{Problem, VolumeSource};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -32,15 +32,15 @@ pub async fn hold_local_volumes(context: &Context) -> Result<(), Problem> {
     {
         return Ok(());
     }
-    let mut api = Api::new(&context.paths)?;
+    let client = &client::admin(&context.paths)?;
     let what = "the volumes of the lost machines to be set aside";
     let held = wait::until(context, what, RETRY_TIMEOUT, async || {
-        hold_all(&mut api).await
+        hold_all(client).await
     })
     .await;
     let what = "the admission webhooks to be as they were";
     let ended = wait::until(context, what, RETRY_TIMEOUT, async || {
-        webhooks::end_exemption(&mut api).await
+        webhooks::end_exemption(client).await
     })
     .await;
     let count = held.map_err(|problem| {
@@ -53,36 +53,39 @@ pub async fn hold_local_volumes(context: &Context) -> Result<(), Problem> {
 }
 
 /// Returns how many claims are held.
-async fn hold_all(api: &mut Api) -> Result<usize, Problem> {
-    let volumes = claimed_local_volumes(api).await?;
-    if volumes.is_empty() && holds::all(api).await?.is_empty() {
+async fn hold_all(client: &Client) -> Result<usize, Problem> {
+    let volumes = claimed_local_volumes(client).await?;
+    if volumes.is_empty() && holds::all(client).await?.is_empty() {
         return Ok(0);
     }
-    webhooks::begin_exemption(api).await?;
-    hold::delete_ended(api).await?;
+    webhooks::begin_exemption(client).await?;
+    hold::delete_ended(client).await?;
     for volume in &volumes {
-        holds::create(api, volume, &FLAGS).await?;
+        holds::create(client, volume, &FLAGS).await?;
     }
     // These include the holds of the snapshot and of an interrupted attempt.
-    let records = holds::all(api).await?;
+    let records = holds::all(client).await?;
     for record in &records {
         for flag in FLAGS {
-            record.set(api, flag).await?;
+            record.set(client, flag).await?;
         }
-        hold::set_aside(api, record).await?;
+        hold::set_aside(client, record).await?;
     }
     Ok(records.len())
 }
 
-async fn claimed_local_volumes(api: &mut Api) -> Result<Vec<Verbatim<PersistentVolume>>, Problem> {
+async fn claimed_local_volumes(
+    client: &Client,
+) -> Result<Vec<Verbatim<PersistentVolume>>, Problem> {
     let on_disk = [VolumeSource::Own, VolumeSource::Path, VolumeSource::Driver];
-    let claims: Vec<VolumeClaim> = api.list_strictly(CLAIMS).await?;
-    let claims = BTreeMap::from_iter(claims.iter().map(|claim| (&claim.metadata.uid, claim)));
-    let mut volumes: Vec<Verbatim<PersistentVolume>> = api.list_strictly(VOLUMES).await?;
-    volumes.retain(|volume| {
-        let claim = claims.get(&volume.spec.claim_ref.uid);
-        on_disk.contains(&objects::source(volume))
-            && claim.is_some_and(|claim| objects::serves(volume, claim))
-    });
-    Ok(volumes)
+    let claims: Vec<PersistentVolumeClaim> = listing::list(client).await?;
+    let claims = BTreeMap::from_iter(claims.iter().map(|claim| (claim.uid_str(), claim)));
+    let keep = |volume: Verbatim<PersistentVolume>| {
+        let claim = claims.get(objects::owner(&volume).uid)?;
+        let is_due = on_disk.contains(&objects::source(&volume)) && objects::serves(&volume, claim);
+        is_due.then_some(volume)
+    };
+    Api::all(client.clone())
+        .list_map(&in_small_pages(), keep)
+        .await
 }

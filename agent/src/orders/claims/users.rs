@@ -1,13 +1,14 @@
 //! Stops the pods of a held claim.
 
 use crate::context::Context;
-use crate::kubernetes::api::Api;
 use crate::kubernetes::claims::holds::{Record, is_placeholder};
-use crate::kubernetes::claims::objects;
-use crate::kubernetes::objects::pods::is_force_deleted;
-use crate::kubernetes::types::{Metadata, Object, PersistentVolume, Pod};
+use crate::kubernetes::claims::listing::find_claim;
+use crate::kubernetes::claims::objects::{self, ClaimRef};
+use crate::kubernetes::objects::pods::{self, has_controller, is_force_deleted};
+use crate::kubernetes::prelude::*;
+use k8s_openapi::api::core::v1::Pod;
 use quorate_proto::v1::{Code, Problem};
-use serde_json::json;
+
 use std::time::Duration;
 
 const POLL: Duration = Duration::from_millis(250);
@@ -15,24 +16,19 @@ const POLL: Duration = Duration::from_millis(250);
 const DEADLINE_MARGIN: Duration = Duration::from_secs(3);
 
 /// The pods that have a node and may have the claim mounted.
-async fn of(api: &mut Api, claim: &Metadata) -> Result<Vec<Pod>, Problem> {
-    let path = format!("/api/v1/namespaces/{}/pods", claim.namespace);
-    let mut pods: Vec<Pod> = api.list_strictly(&path).await?;
-    pods.retain(|pod| may_run(pod) && objects::mounts(pod, &claim.name));
-    Ok(pods)
+async fn of(client: &Client, claim: ClaimRef<'_>) -> Result<Vec<Pod>, Problem> {
+    let uses = |pod: &Pod| may_run(pod) && objects::mounts(pod, claim.name);
+    pods::of_namespace(client, claim.namespace, uses).await
 }
 
 fn may_run(pod: &Pod) -> bool {
-    !pod.spec.node_name.is_empty() && !pod.has_finished() && !is_force_deleted(pod)
+    !pod.node_name().is_empty() && !pod.has_finished() && !is_force_deleted(pod)
 }
 
-pub async fn ensure_replaceable(api: &mut Api, claim: &Metadata) -> Result<(), Problem> {
-    let would_be_lost = |pod: &&Pod| {
-        let mut owners = pod.metadata.owner_references.iter();
-        !owners.any(|owner| owner.controller) && !pod.metadata.is_terminating()
-    };
-    let pods = of(api, claim).await?;
-    let Some(Pod { metadata: pod, .. }) = pods.iter().find(would_be_lost) else {
+pub async fn ensure_replaceable(client: &Client, claim: ClaimRef<'_>) -> Result<(), Problem> {
+    let would_be_lost = |pod: &&Pod| !has_controller(pod) && !pod.is_terminating();
+    let pods = of(client, claim).await?;
+    let Some(pod) = pods.iter().find(would_be_lost) else {
         return Ok(());
     };
     let what = format!(
@@ -45,31 +41,33 @@ pub async fn ensure_replaceable(api: &mut Api, claim: &Metadata) -> Result<(), P
         .because("the pod must stop, and it has no controller that would create it again")
         .next(format!(
             "delete it yourself: kubectl -n {} delete pod {}",
-            pod.namespace, pod.name
+            pod.namespace_name(),
+            pod.name()
         )))
 }
 
 /// Deletes the pods of a claim whose volume is set aside, and returns them. A pod that gets a node later cannot mount the claim.
 ///
 /// An eviction could be refused for ever, because no replacement becomes ready during the hold.
-pub async fn stop(context: &Context, api: &mut Api, record: &Record) -> Result<Vec<Pod>, Problem> {
+pub async fn stop(
+    context: &Context,
+    client: &Client,
+    record: &Record,
+) -> Result<Vec<Pod>, Problem> {
     let claim = record.claim();
-    let pods = of(api, claim).await?;
+    let pods = of(client, claim).await?;
     if pods.is_empty() {
         return Ok(pods);
     }
     // The pods may be those of a newer claim with the same name, or may have started after a release.
-    let live: Object = api
-        .get_or_empty(&objects::claim_path(&claim.qualified_name()))
-        .await?;
-    let volume = api.get::<PersistentVolume>(&record.volume_path()).await?;
-    if live.metadata.uid != claim.uid || volume.is_some_and(|it| !is_placeholder(&it)) {
+    let live = find_claim(client, claim).await?;
+    let volume = record.live_volume(client).await?;
+    if live.is_none() || volume.is_some_and(|it| !is_placeholder(&it)) {
         return Ok(Vec::new());
     }
-    for pod in pods.iter().filter(|pod| !pod.metadata.is_terminating()) {
-        let options = json!({"preconditions": {"uid": pod.metadata.uid}});
-        if api.delete_with_options(&pod.path(), &options).await? {
-            context.say(format!("stopping pod {}", pod.metadata.qualified_name()));
+    for pod in pods.iter().filter(|pod| !pod.is_terminating()) {
+        if pods::delete(client, pod).await? {
+            context.say(format!("stopping pod {}", pod.qualified_name()));
         }
     }
     Ok(pods)
@@ -77,14 +75,14 @@ pub async fn stop(context: &Context, api: &mut Api, record: &Record) -> Result<V
 
 pub async fn await_end(
     context: &Context,
-    api: &mut Api,
+    client: &Client,
     record: &Record,
     pods: &[Pod],
 ) -> Result<(), Problem> {
     for pod in pods {
         loop {
-            let live: Pod = api.get_or_empty(&pod.path()).await?;
-            if live.metadata.uid != pod.metadata.uid || !may_run(&live) {
+            let live = pods::beside(client, pod).find(pod.name()).await?;
+            if live.is_none_or(|live| live.uid_str() != pod.uid_str() || !may_run(&live)) {
                 break;
             }
             if context.time_left() < DEADLINE_MARGIN {
@@ -96,9 +94,9 @@ pub async fn await_end(
     Ok(())
 }
 
-fn still_runs(pod: &Pod, claim: &Metadata) -> Problem {
-    let name = pod.metadata.qualified_name();
-    let node = &pod.spec.node_name;
+fn still_runs(pod: &Pod, claim: ClaimRef<'_>) -> Problem {
+    let name = pod.qualified_name();
+    let node = pod.node_name();
     let what = format!(
         "pod {name}, which uses the claim {}, has not stopped",
         claim.qualified_name()

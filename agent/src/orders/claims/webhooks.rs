@@ -4,20 +4,22 @@
 //! and ConfigMaps. No webhook is asked about that change, and the condition's name is all that is needed to undo it.
 
 use crate::json::array;
-use crate::kubernetes::api::{Api, percent_encode};
-use crate::kubernetes::types::Object;
+use crate::kubernetes::prelude::*;
+use crate::kubernetes::slim::Verbatim;
+use k8s_openapi::api::admissionregistration::v1::{
+    MutatingWebhookConfiguration, ValidatingWebhookConfiguration,
+};
+use kube::api::ObjectMeta;
 use quorate_proto::v1::Problem;
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+use std::fmt::Debug;
 
-const CONFIGURATIONS: [&str; 2] = [
-    "/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations",
-    "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations",
-];
 const CONDITION: &str = "quorate.dev/restore";
 const EXPRESSION: &str = "!(request.resource.resource in ['persistentvolumes', 'configmaps'])";
 
-pub async fn begin_exemption(api: &mut Api) -> Result<(), Problem> {
-    change_all(api, |webhook| {
+pub async fn begin_exemption(client: &Client) -> Result<(), Problem> {
+    change_all(client, |webhook| {
         let mut conditions = own_conditions(webhook);
         if webhook["clientConfig"]["service"].is_object() {
             conditions.push(json!({"name": CONDITION, "expression": EXPRESSION}));
@@ -27,8 +29,8 @@ pub async fn begin_exemption(api: &mut Api) -> Result<(), Problem> {
     .await
 }
 
-pub async fn end_exemption(api: &mut Api) -> Result<(), Problem> {
-    change_all(api, own_conditions).await
+pub async fn end_exemption(client: &Client) -> Result<(), Problem> {
+    change_all(client, own_conditions).await
 }
 
 /// The webhook's match conditions, without the one that quorate adds.
@@ -39,27 +41,34 @@ fn own_conditions(webhook: &Value) -> Vec<Value> {
         .collect()
 }
 
-async fn change_all(api: &mut Api, conditions: fn(&Value) -> Vec<Value>) -> Result<(), Problem> {
-    let change = |configuration: &Value| {
-        let mut webhooks = array(&configuration["webhooks"]).to_vec();
+async fn change_all(client: &Client, conditions: fn(&Value) -> Vec<Value>) -> Result<(), Problem> {
+    change::<MutatingWebhookConfiguration>(client, conditions).await?;
+    change::<ValidatingWebhookConfiguration>(client, conditions).await
+}
+
+/// The webhooks are edited as they were sent, because the patch replaces the whole list.
+async fn change<K>(client: &Client, conditions: fn(&Value) -> Vec<Value>) -> Result<(), Problem>
+where
+    K: k8s_openapi::Metadata<Ty = ObjectMeta> + Clone + Debug + DeserializeOwned,
+{
+    let patch = |configuration: &Verbatim<K>| {
+        let present = array(&configuration.json()["webhooks"]);
+        let mut webhooks = present.to_vec();
         for webhook in &mut webhooks {
             let wanted = conditions(webhook);
             if wanted != array(&webhook["matchConditions"]) {
                 webhook["matchConditions"] = wanted.into();
             }
         }
-        let is_changed = webhooks != array(&configuration["webhooks"]);
-        let Object { metadata } = configuration.clone().into();
-        Ok(is_changed.then(|| metadata.unless_changed(json!({"webhooks": webhooks}))))
+        Ok((webhooks != present)
+            .then(|| configuration.unless_changed(json!({"webhooks": webhooks}))))
     };
-    for list in CONFIGURATIONS {
-        for Object { metadata } in api.list_strictly::<Object>(list).await? {
-            api.update(
-                &format!("{list}/{}", percent_encode(&metadata.name)),
-                change,
-            )
-            .await?;
-        }
+    let configurations = Api::<Verbatim<K>>::all(client.clone());
+    for name in configurations
+        .list_map(&everything(), |it| Some(it.name_any()))
+        .await?
+    {
+        configurations.update(&name, patch).await?;
     }
     Ok(())
 }

@@ -2,13 +2,17 @@
 
 use crate::context::{Context, Distro, malformed};
 use crate::etcd::{EtcdAccess, EtcdClient};
-use crate::kubernetes::api::Api;
 use crate::kubernetes::endpoint;
-use crate::kubernetes::types::Object;
+use crate::kubernetes::objects::in_system;
+use crate::kubernetes::prelude::{
+    Api, ApiExt, DeleteParams, ListParams, ResourceExt, Slim, client,
+};
 use crate::net::http::authority;
 use crate::paths::Paths;
+use k8s_openapi::api::core::v1::ConfigMap;
+use kube::api::ObjectMeta;
 use quorate_proto::v1::{Code, Problem};
-use serde_json::json;
+
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -19,7 +23,6 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(1);
 const BULK_TIMEOUT: Duration = Duration::from_secs(10);
 /// Keys left by a crash expire after this time, which is longer than any drill.
 const LEASE_TTL: Duration = Duration::from_secs(15 * 60);
-const OBJECTS: &str = "/api/v1/namespaces/kube-system/configmaps";
 const LABEL: &str = "quorate.dev/drill";
 
 pub enum Client {
@@ -38,13 +41,13 @@ pub struct EtcdWriter {
 pub struct KubernetesWriter {
     paths: Paths,
     address: (String, u16),
-    api: Api,
+    objects: Api<ConfigMap>,
     id: String,
 }
 
 impl KubernetesWriter {
-    fn connect(&self) -> Result<Api, Problem> {
-        Api::via_endpoint(&self.paths, &self.address.0, self.address.1)
+    fn connect(&self) -> Result<kube::Client, Problem> {
+        client::via_endpoint(&self.paths, &self.address.0, self.address.1)
     }
 }
 
@@ -56,7 +59,11 @@ impl Client {
                 let client = Client::Kubernetes(Box::new(KubernetesWriter {
                     paths: context.paths.clone(),
                     address: address.clone(),
-                    api: Api::via_endpoint(&context.paths, &address.0, address.1)?,
+                    objects: in_system(&client::via_endpoint(
+                        &context.paths,
+                        &address.0,
+                        address.1,
+                    )?),
                     id,
                 }));
                 // Remove what an interrupted drill left behind.
@@ -100,18 +107,22 @@ impl Client {
             }
             Client::Kubernetes(kube) => {
                 let id = &kube.id;
-                let api = &mut kube.api;
-                let object = json!({
-                    "apiVersion": "v1",
-                    "kind": "ConfigMap",
-                    "metadata": {"name": format!("{id}-{number}"), "labels": {LABEL: id}},
-                });
-                let written = match timeout(WRITE_TIMEOUT, api.create(OBJECTS, &object)).await {
-                    Ok(written) => written.map(drop),
-                    Err(_) => Err(Problem::new(Code::NoAnswer, "no response within 1 s")),
+                let metadata = ObjectMeta {
+                    name: Some(format!("{id}-{number}")),
+                    labels: Some([(LABEL.to_owned(), id.clone())].into()),
+                    ..ObjectMeta::default()
                 };
+                let object = ConfigMap {
+                    metadata,
+                    ..ConfigMap::default()
+                };
+                let written =
+                    match timeout(WRITE_TIMEOUT, kube.objects.create_if_absent(&object)).await {
+                        Ok(written) => written.map(drop),
+                        Err(_) => Err(Problem::new(Code::NoAnswer, "no response within 1 s")),
+                    };
                 if written.is_err() {
-                    kube.api = kube.connect()?;
+                    kube.objects = in_system(&kube.connect()?);
                 }
                 written
             }
@@ -126,9 +137,9 @@ impl Client {
                 client.keys(&etcd.prefix).await?
             }
             Client::Kubernetes(kube) => {
-                let path = format!("{OBJECTS}?labelSelector={LABEL}={}", kube.id);
-                let objects: Vec<Object> = kube.connect()?.list(&path).await?;
-                objects.into_iter().map(|it| it.metadata.name).collect()
+                let own = ListParams::default().labels(&format!("{LABEL}={}", kube.id));
+                let objects = in_system::<Slim<ConfigMap>>(&kube.connect()?);
+                objects.list_map(&own, |it| Some(it.name_any())).await?
             }
         };
         let number = |name: &String| name.rsplit(['/', '-']).next()?.parse().ok();
@@ -143,8 +154,11 @@ impl Client {
                 Ok(client.revoke(etcd.lease).await?)
             }
             Client::Kubernetes(kube) => {
-                let path = format!("{OBJECTS}?labelSelector={LABEL}");
-                Api::new(&kube.paths)?.delete(&path).await.map(drop)
+                let objects = in_system::<ConfigMap>(&client::admin(&kube.paths)?);
+                let (params, of_drills) =
+                    (DeleteParams::default(), ListParams::default().labels(LABEL));
+                let deleted = objects.delete_collection(&params, &of_drills).await;
+                deleted.map(drop).map_err(client::problem)
             }
         }
     }

@@ -1,8 +1,8 @@
 //! Queries the cluster DNS at its Service address during a drill, and computes for how long queries failed.
 
 use super::statistics::ms;
-use crate::kubernetes::api::Api;
 use crate::kubernetes::health::dns::{cluster_domain, query, service, service_address};
+use crate::kubernetes::prelude::*;
 use crate::paths::Paths;
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -28,7 +28,7 @@ pub struct DnsProbe {
 impl DnsProbe {
     /// Returns `None` if the cluster DNS does not answer this node.
     pub async fn open(paths: &Paths) -> Option<Self> {
-        let service = service(&Api::new(paths).ok()?.kube()).await.ok()??;
+        let service = service(&client::admin(paths).ok()?).await.ok()??;
         let server = service_address(&service)?;
         let name = format!("kubernetes.default.svc.{}", cluster_domain(paths));
         query(server, &name).await.ok()?;

@@ -3,8 +3,10 @@
 use super::statistics::{count, ms};
 use crate::context::{Context, Done, Outcome};
 use crate::kubeadm::ownership;
-use crate::kubernetes::api::Api;
-use crate::kubernetes::types::{Pod, VolumeClaim};
+use crate::kubernetes::claims::objects::volume_name;
+use crate::kubernetes::objects::pods;
+use crate::kubernetes::prelude::*;
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use quorate_proto::v1::{Code, Measured, Problem, ReplacePod};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -16,22 +18,23 @@ const DEADLINE_MARGIN: Duration = Duration::from_secs(10);
 
 pub async fn run(context: &Context, order: &ReplacePod) -> Done {
     ownership::require(context)?;
-    let mut api = Api::new(&context.paths)?;
-    let pods = format!("/api/v1/namespaces/{}/pods", order.namespace);
-    let path = format!("{pods}/{}", order.name);
-    let pod: Pod = api.get(&path).await?.ok_or_else(|| {
+    let client = &client::admin(&context.paths)?;
+    let objects = Api::<Pod>::namespaced(client.clone(), &order.namespace);
+    let path = objects.path(&order.name);
+    let pod = objects.find(&order.name).await?.ok_or_else(|| {
         Problem::new(Code::MissingPod, "the pod does not exist")
             .at(&path)
             .next(format!("kubectl get pods --namespace {}", order.namespace))
     })?;
-    let before = api.list(&pods).await?;
     let owner = Owner::of(&pod)?;
+    let replicas = || pods::of_namespace(client, &order.namespace, |it| owner.owns(it));
+    let before = replicas().await?;
     owner.check_evictable(&pod, &before, order.accept_downtime)?;
     if order.only_look {
         return Ok(Outcome::done());
     }
-    let volumes = volumes(&mut api, order, &pod).await?;
-    if api.evict(&pod.metadata).await?.is_none() {
+    let volumes = volumes(client, &pod).await?;
+    if !pods::evict(client, &pod).await? {
         let what = "the pod was replaced before it could be evicted";
         return Err(Problem::new(Code::DrillChanged, what).at(&path));
     }
@@ -42,7 +45,7 @@ pub async fn run(context: &Context, order: &ReplacePod) -> Done {
     let mut longest_gap = Duration::ZERO;
     let successor = loop {
         // A failed list is retried, because this drill does not measure the API server's availability.
-        if let Ok(now) = api.list(&pods).await {
+        if let Ok(now) = replicas().await {
             let ready = owner.ready(&now);
             match (ready.is_empty(), gap_start) {
                 (true, None) => gap_start = Some(Instant::now()),
@@ -66,8 +69,10 @@ pub async fn run(context: &Context, order: &ReplacePod) -> Done {
         tokio::time::sleep(POLL).await;
     };
     let away = begun.elapsed();
-    let after = api.get_or_empty(&format!("{pods}/{successor}")).await?;
-    let after = self::volumes(&mut api, order, &after).await?;
+    let after = match objects.find(&successor).await? {
+        Some(pod) => self::volumes(client, &pod).await?,
+        None => BTreeMap::new(),
+    };
     let lost = volumes.iter().filter(|it| after.get(it.0) != Some(it.1));
     let mut outcome = Outcome::done();
     outcome.result.measured = Some(Measured {
@@ -89,9 +94,9 @@ struct Owner {
 
 impl Owner {
     fn of(pod: &Pod) -> Result<Self, Problem> {
-        let mut owners = pod.metadata.owner_references.iter();
+        let mut owners = pod.owner_references().iter();
         // A static pod's mirror pod is owned by its Node.
-        let found = owners.find(|it| it.controller && it.kind != "Node");
+        let found = owners.find(|it| it.controller == Some(true) && it.kind != "Node");
         let found = found.map(|it| (it.uid.clone(), it.name.clone()));
         let (controller, name) = found.ok_or_else(|| {
             Problem::new(Code::RefusedAlone, "this pod would not be replaced")
@@ -101,17 +106,18 @@ impl Owner {
         Ok(Owner { controller, name })
     }
 
+    fn owns(&self, pod: &Pod) -> bool {
+        pod.owner_references()
+            .iter()
+            .any(|it| it.uid == self.controller)
+    }
+
     /// Returns the UID and name of each of the controller's pods that is ready and not terminating.
     fn ready(&self, list: &[Pod]) -> Vec<(String, String)> {
-        let ready = |pod: &&Pod| {
-            let mut owners = pod.metadata.owner_references.iter();
-            owners.any(|it| it.uid == self.controller)
-                && pod.is_ready()
-                && !pod.metadata.is_terminating()
-        };
+        let ready = |pod: &&Pod| pod.is_ready() && !pod.is_terminating();
         list.iter()
             .filter(ready)
-            .map(|pod| (pod.metadata.uid.clone(), pod.metadata.name.clone()))
+            .map(|pod| (pod.uid_str().to_owned(), pod.name_any()))
             .collect()
     }
 
@@ -122,7 +128,7 @@ impl Owner {
         accept_downtime: bool,
     ) -> Result<(), Problem> {
         let ready = self.ready(list);
-        if !ready.iter().any(|(uid, _)| *uid == pod.metadata.uid) {
+        if !ready.iter().any(|(uid, _)| *uid == pod.uid_str()) {
             return Err(Problem::new(Code::RefusedUnwell, "the pod is not ready")
                 .because("a drill requires a healthy workload"));
         }
@@ -139,23 +145,15 @@ impl Owner {
 }
 
 /// Maps each of the pod's claims to its bound volume.
-async fn volumes(
-    api: &mut Api,
-    order: &ReplacePod,
-    pod: &Pod,
-) -> Result<BTreeMap<String, String>, Problem> {
+async fn volumes(client: &Client, pod: &Pod) -> Result<BTreeMap<String, String>, Problem> {
+    let claims = Api::<PersistentVolumeClaim>::namespaced(client.clone(), pod.namespace_name());
     let mut volumes = BTreeMap::new();
-    for source in pod
-        .spec
-        .volumes
-        .iter()
-        .flat_map(|it| &it.persistent_volume_claim)
-    {
-        let namespace = &order.namespace;
-        let claim = &source.claim_name;
-        let path = format!("/api/v1/namespaces/{namespace}/persistentvolumeclaims/{claim}");
-        let claimed: VolumeClaim = api.get_or_empty(&path).await?;
-        volumes.insert(claim.clone(), claimed.spec.volume_name);
+    for name in Vec::from_iter(pod.claims()) {
+        let claim = claims.find(name).await?;
+        volumes.insert(
+            name.to_owned(),
+            claim.as_ref().map_or("", volume_name).to_owned(),
+        );
     }
     Ok(volumes)
 }

@@ -80,7 +80,7 @@ async fn kubernetes_writes_are_counted_and_removed() {
     api.put(&format!("{OBJECTS}/old-1"), left);
     let other = json!({"metadata": {"name": "other"}});
     api.put(&format!("{OBJECTS}/other"), other);
-    let (host, port) = crate::kubernetes::api::local_endpoint(&api.paths).expect("an address");
+    let (host, port) = crate::kubernetes::client::local_endpoint(&api.paths).expect("an address");
     let part = TcpListener::bind("127.0.0.1:0").expect("a port");
     let watched = part.local_addr().expect("an address");
     let context = context(&api.paths, "01B", Action::Measure(Measure::default()));

@@ -5,16 +5,19 @@ mod objects;
 use super::statistics::WriteStats;
 use crate::containerd;
 use crate::context::{Context, Done, Outcome};
-use crate::json::lenient_structs;
-use crate::kubernetes::api::Api;
-use crate::kubernetes::objects::nodes::node_path;
-use crate::kubernetes::types::{Event, Metadata, Node, Object, PersistentVolume, Pod};
+use crate::kubernetes::claims::listing;
+use crate::kubernetes::claims::objects::{PROVISIONED_BY, owner};
+use crate::kubernetes::prelude::*;
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::{Event, Namespace, Node, PersistentVolume, Pod};
+use k8s_openapi::api::storage::v1::StorageClass;
+use kube::api::LogParams;
 use objects::{CLAIM, LABEL, NAMESPACE, POD, WRITER};
 use quorate_proto::v1::{Code, Measured, Problem, VolumeDrill};
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 /// The resolution of the measurement.
 const POLL: Duration = Duration::from_millis(200);
@@ -26,32 +29,27 @@ const CLEANUP_TIMEOUT: Duration = Duration::from_secs(60);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 /// Acknowledged writes required before the node may be cut off.
 const MIN_WRITES: usize = 10;
-const VOLUMES: &str = "/api/v1/persistentvolumes";
 const IS_DEFAULT: &str = "storageclass.kubernetes.io/is-default-class";
 
-lenient_structs! {
-    struct StorageClass { metadata: Metadata, provisioner: String }
-}
-
 pub async fn run(context: &Context, order: &VolumeDrill) -> Done {
-    let mut api = Api::new(&context.paths)?;
-    let class = storage_class(&mut api, &order.storage_class).await?;
+    let client = &client::admin(&context.paths)?;
+    let class = storage_class(client, &order.storage_class).await?;
     if order.only_look {
-        return own_namespace(&mut api).await.map(|_| Outcome::done());
+        return own_namespace(client).await.map(|_| Outcome::done());
     }
     // An earlier drill may have been interrupted.
-    clean_up(&mut api).await?;
-    let measured = measure(context, &mut api, order, &class).await;
-    if let Err(problem) = clean_up(&mut api).await {
+    clean_up(client).await?;
+    let measured = measure(context, client, order, &class).await;
+    if let Err(problem) = clean_up(client).await {
         context.say(problem.to_string());
     }
     measured.map(|measured| Outcome::with(|result| result.measured = Some(measured)))
 }
 
 /// The class that the drill uses. Its claim must get a new volume, because the drill deletes that afterwards.
-async fn storage_class(api: &mut Api, wanted: &str) -> Result<String, Problem> {
-    let classes: Vec<StorageClass> = api.list("/apis/storage.k8s.io/v1/storageclasses").await?;
-    let name = |class: &StorageClass| class.metadata.name.clone();
+async fn storage_class(client: &Client, wanted: &str) -> Result<String, Problem> {
+    let classes: Vec<StorageClass> = listing::list(client).await?;
+    let name = |class: &StorageClass| class.name_any();
     let refuse = |what: String| {
         let names = Vec::from_iter(classes.iter().map(name)).join(", ");
         let next = match classes.is_empty() {
@@ -60,12 +58,12 @@ async fn storage_class(api: &mut Api, wanted: &str) -> Result<String, Problem> {
         };
         Err(Problem::new(Code::InvalidDrill, what).next(next))
     };
-    let is_default = |class: &&StorageClass| class.metadata.annotations.text(IS_DEFAULT) == "true";
+    let is_default = |class: &&StorageClass| class.annotation(IS_DEFAULT) == Some("true");
     let class = match wanted {
         "" => classes
             .iter()
             .filter(is_default)
-            .max_by_key(|class| class.metadata.creation_timestamp),
+            .max_by_key(|class| class.metadata.creation_timestamp.timestamp()),
         _ => classes.iter().find(|it| name(it) == wanted),
     };
     let Some(class) = class else {
@@ -74,9 +72,9 @@ async fn storage_class(api: &mut Api, wanted: &str) -> Result<String, Problem> {
             _ => format!("the storage class {wanted:?} does not exist"),
         });
     };
-    let volumes: Vec<PersistentVolume> = api.list(VOLUMES).await?;
+    let volumes: Vec<PersistentVolume> = listing::list(client).await?;
     let is_free = |it: &PersistentVolume| {
-        it.spec.storage_class_name == name(class) && it.spec.claim_ref.name.is_empty()
+        text(&it.spec().storage_class_name) == class.name() && owner(it).name.is_empty()
     };
     if class.provisioner == "kubernetes.io/no-provisioner" || volumes.iter().any(is_free) {
         return refuse(format!(
@@ -89,28 +87,33 @@ async fn storage_class(api: &mut Api, wanted: &str) -> Result<String, Problem> {
 
 async fn measure(
     context: &Context,
-    api: &mut Api,
+    client: &Client,
     order: &VolumeDrill,
     class: &str,
 ) -> Result<Measured, Problem> {
-    let node: Node = api.get_or_empty(&node_path(&order.node)).await?;
+    let node = Api::<Node>::all(client.clone())
+        .get(&order.node)
+        .await
+        .map_err(client::problem)?;
     let image = sandbox_image(context, &node)?;
-    let sets = format!("/apis/apps/v1/namespaces/{NAMESPACE}/statefulsets");
-    api.create("/api/v1/namespaces", &objects::namespace())
+    let sets = Api::<StatefulSet>::namespaced(client.clone(), NAMESPACE);
+    namespaces(client)
+        .create_from(&objects::namespace())
         .await?;
-    api.create(&sets, &objects::writer(&node, &image, class))
+    sets.create_from(&objects::writer(&node, &image, class))
         .await?;
 
     let begun = Instant::now();
     let mut stats = WriteStats::default();
     let first = loop {
-        let pod: Pod = api.get_or_empty(&pod_path()).await?;
-        if last_write(api).await.is_some() {
-            break pod.metadata.uid;
+        if let Some(pod) = pods(client).find(POD).await?
+            && last_write(client).await.is_some()
+        {
+            break pod.uid_str().to_owned();
         }
         if begun.elapsed() > START_TIMEOUT {
             return Err(stuck(
-                api,
+                client,
                 Code::DrillUnanswered,
                 format!("the writer did not start on {}", order.node),
             )
@@ -118,16 +121,16 @@ async fn measure(
         }
         sleep(POLL).await;
     };
-    if let Some(volume) = own_volumes(api).await?.iter().find(|it| it.is_local()) {
+    if let Some(volume) = own_volumes(client).await?.iter().find(|it| it.is_local()) {
         let what = format!(
             "the volume {} is bound to {}, so it would be lost with that node",
-            volume.metadata.name, order.node
+            volume.name(),
+            order.node
         );
         return Err(Problem::new(Code::DrillNothing, what)
             .next("use a storage class whose volumes other nodes can attach"));
     }
-    api.merge(&format!("{sets}/{WRITER}"), &objects::elsewhere(&node))
-        .await?;
+    sets.merge(WRITER, &objects::elsewhere(&node)).await?;
 
     let begun = Instant::now();
     let mut newest = 0;
@@ -135,18 +138,18 @@ async fn measure(
     let mut replaced = None;
     let second = loop {
         // A failed call is repeated, because this drill does not measure the API server's availability.
-        let pod = api.get::<Pod>(&pod_path()).await.ok().flatten();
-        match pod.as_ref().map(|it| (it.metadata.uid == first, it)) {
+        let pod = pods(client).find(POD).await.ok().flatten();
+        match pod.as_ref().map(|it| (it.uid_str() == first, it)) {
             Some((true, _)) => {
-                for write in newest + 1..=last_write(api).await.unwrap_or(newest) {
+                for write in newest + 1..=last_write(client).await.unwrap_or(newest) {
                     stats.acknowledged(write, begun.elapsed());
                     newest = write;
                 }
             }
             Some((false, pod)) => {
                 replaced.get_or_insert(begun.elapsed());
-                if last_write(api).await.is_some() {
-                    break pod.spec.node_name.clone();
+                if last_write(client).await.is_some() {
+                    break pod.node_name().to_owned();
                 }
             }
             None => {}
@@ -167,7 +170,7 @@ async fn measure(
             || (replaced.is_none() && begun.elapsed() > limit)
         {
             return Err(match replaced {
-                Some(_) => stuck(api, Code::DrillNotBack, "the writer did not start on another node".into()).await,
+                Some(_) => stuck(client, Code::DrillNotBack, "the writer did not start on another node".into()).await,
                 None => Problem::new(Code::DrillNotBack, format!("the writer did not leave {}", order.node))
                     .because("the node was not declared dead while it was cut off")
                     .next("repeat the drill, and see in `quorate status` meanwhile what the policy waits for"),
@@ -176,10 +179,8 @@ async fn measure(
         sleep(POLL).await;
     };
     let outage = stats.since_last(begun.elapsed());
-    let log = api
-        .text(&format!("{}/log", pod_path()), LOG_TIMEOUT * 5)
-        .await;
-    let log = log.ok_or_else(|| {
+    let log = pods(client).logs(POD, &LogParams::default()).await;
+    let log = log.map_err(|_| {
         Problem::new(
             Code::DrillUnanswered,
             "cannot read what the writer has found on its volume",
@@ -204,29 +205,40 @@ fn sandbox_image(context: &Context, node: &Node) -> Result<String, Problem> {
     })
 }
 
-fn pod_path() -> String {
-    format!("/api/v1/namespaces/{NAMESPACE}/pods/{POD}")
+fn pods(client: &Client) -> Api<Pod> {
+    Api::namespaced(client.clone(), NAMESPACE)
+}
+
+fn namespaces(client: &Client) -> Api<Namespace> {
+    Api::all(client.clone())
 }
 
 /// The newest write that the writer has acknowledged. It has then acknowledged all earlier ones too.
-async fn last_write(api: &Api) -> Option<u32> {
-    objects::numbers(&last_line(api).await?, "wrote").last()
+async fn last_write(client: &Client) -> Option<u32> {
+    objects::numbers(&last_line(client).await?, "wrote").last()
 }
 
-async fn last_line(api: &Api) -> Option<String> {
-    let path = format!("{}/log?tailLines=1", pod_path());
-    api.text(&path, LOG_TIMEOUT).await
+async fn last_line(client: &Client) -> Option<String> {
+    let last = LogParams {
+        tail_lines: Some(1),
+        ..LogParams::default()
+    };
+    timeout(LOG_TIMEOUT, pods(client).logs(POD, &last))
+        .await
+        .ok()?
+        .ok()
 }
 
 /// Explains a failure with Kubernetes' last warning, or else with the writer's last words.
-async fn stuck(api: &mut Api, code: Code, what: String) -> Problem {
-    let events = format!("/api/v1/namespaces/{NAMESPACE}/events?fieldSelector=type%3DWarning");
-    let events: Vec<Event> = api.list(&events).await.unwrap_or_default();
-    let log = last_line(api).await;
+async fn stuck(client: &Client, code: Code, what: String) -> Problem {
+    let warnings = ListParams::default().fields("type=Warning");
+    let events = Api::<Event>::namespaced(client.clone(), NAMESPACE);
+    let events = events.list_all(&warnings).await.unwrap_or_default();
+    let log = last_line(client).await;
     let warning = events
         .into_iter()
-        .max_by_key(|it| it.last_timestamp)
-        .map(|it| it.message);
+        .max_by_key(|it| it.last_timestamp.timestamp())
+        .and_then(|it| it.message);
     let cause = Vec::from_iter(warning.into_iter().chain(log)).join("; ");
     let what = if cause.is_empty() {
         what
@@ -238,19 +250,16 @@ async fn stuck(api: &mut Api, code: Code, what: String) -> Problem {
     )
 }
 
-async fn own_volumes(api: &mut Api) -> Result<Vec<PersistentVolume>, Problem> {
-    let mut volumes: Vec<PersistentVolume> = api.list(VOLUMES).await?;
-    volumes.retain(|it| it.spec.claim_ref.qualified_name() == format!("{NAMESPACE}/{CLAIM}"));
+async fn own_volumes(client: &Client) -> Result<Vec<PersistentVolume>, Problem> {
+    let mut volumes: Vec<PersistentVolume> = listing::list(client).await?;
+    volumes.retain(|it| owner(it).qualified_name() == format!("{NAMESPACE}/{CLAIM}"));
     Ok(volumes)
 }
 
 /// Whether the drill's namespace exists. One that someone else has made is an error.
-async fn own_namespace(api: &mut Api) -> Result<bool, Problem> {
-    match api
-        .get::<Object>(&format!("/api/v1/namespaces/{NAMESPACE}"))
-        .await?
-    {
-        Some(it) if it.metadata.labels.get(LABEL).is_none() => Err(Problem::new(
+async fn own_namespace(client: &Client) -> Result<bool, Problem> {
+    match namespaces(client).find(NAMESPACE).await? {
+        Some(it) if it.label(LABEL).is_none() => Err(Problem::new(
             Code::InvalidDrill,
             format!("the namespace {NAMESPACE} exists, and no drill has made it"),
         )
@@ -259,25 +268,21 @@ async fn own_namespace(api: &mut Api) -> Result<bool, Problem> {
     }
 }
 
-async fn clean_up(api: &mut Api) -> Result<(), Problem> {
-    if !own_namespace(api).await? {
+async fn clean_up(client: &Client) -> Result<(), Problem> {
+    if !own_namespace(client).await? {
         return Ok(());
     }
-    let provisioned = |it: &&PersistentVolume| {
-        it.metadata
-            .annotations
-            .get("pv.kubernetes.io/provisioned-by")
-            .is_some()
-    };
-    for volume in own_volumes(api).await?.iter().filter(provisioned) {
+    let provisioned = |it: &&PersistentVolume| it.annotation(PROVISIONED_BY).is_some();
+    let volumes = Api::<PersistentVolume>::all(client.clone());
+    for volume in own_volumes(client).await?.iter().filter(provisioned) {
         let patch = json!({"spec": {"persistentVolumeReclaimPolicy": "Delete"}});
-        api.merge(&format!("{VOLUMES}/{}", volume.metadata.name), &patch)
-            .await?;
+        volumes.merge(volume.name(), &patch).await?;
     }
-    api.delete(&format!("/api/v1/namespaces/{NAMESPACE}"))
+    namespaces(client)
+        .delete_if_present(NAMESPACE, &DeleteParams::default())
         .await?;
     let begun = Instant::now();
-    while own_namespace(api).await? {
+    while own_namespace(client).await? {
         if begun.elapsed() > CLEANUP_TIMEOUT {
             let what = format!("the namespace {NAMESPACE} is still being deleted");
             return Err(Problem::new(Code::DrillChanged, what)

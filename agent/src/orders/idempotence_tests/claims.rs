@@ -1,7 +1,7 @@
 //! Cases for the order that holds and releases volume claims.
 
 use super::harness::{Case, TestEnv, case};
-use crate::kubernetes::claims::objects::{claim_path, volume_path};
+
 use quorate_proto::v1::Distribution::Kubeadm;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{ChangeClaims, Claim, Hold};
@@ -37,8 +37,9 @@ fn is_bound(env: &TestEnv<'_>) {
     env.belongs(|_| {});
     env.control_plane();
     let claim = json!({"metadata": {"namespace": "app", "uid": "claim"}, "spec": {"volumeName": "disk"}, "status": {"phase": "Bound"}});
-    env.api.put(&claim_path(CLAIM), claim);
-    env.api.put(&volume_path("disk"), volume());
+    env.api
+        .put("/api/v1/namespaces/app/persistentvolumeclaims/data", claim);
+    env.api.put("/api/v1/persistentvolumes/disk", volume());
     let no_pods = json!({"metadata": {}, "items": []});
     env.api.put("/api/v1/namespaces/app/pods", no_pods);
 }

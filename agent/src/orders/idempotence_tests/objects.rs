@@ -2,7 +2,6 @@
 
 use super::harness::{Case, TestEnv, case};
 use crate::kubernetes::objects::{kube_proxy, nodes, serving_csrs};
-use crate::kubernetes::types::Pod;
 use crate::orders::kubeadm::approve_csrs::tests::{NAMES, SUBJECT, request};
 use crate::orders::kubeadm::endpoint::tests::put_config_maps;
 use crate::orders::testing::{endpoint_at, kube_proxy_pod, member};
@@ -155,8 +154,7 @@ pub fn taint_node() -> Case {
             "spec": {},
             "status": {"phase": "Running"},
         });
-        let path = Pod::from(pod.clone()).path();
-        env.api.put(&path, pod.clone());
+        env.api.put("/api/v1/namespaces/d/pods/a", pod.clone());
         let list = json!({"items": [pod]});
         env.api.put(&nodes::pods_path(NODE), list);
     })
@@ -200,7 +198,7 @@ pub fn restart_kube_proxy() -> Case {
         let pod = |name, endpoint| kube_proxy_pod(name, NODE, endpoint);
         let old = pod("old", OLD);
         let new = pod("new", NEW);
-        let path = "/api/v1/namespaces/kube-system/pods/old?gracePeriodSeconds=0";
+        let path = "/api/v1/namespaces/kube-system/pods/old";
         env.api.put(path, old.clone());
         env.api.put(kube_proxy::PODS, json!({"items": [old, new]}));
     })

@@ -4,16 +4,15 @@ use crate::context::{Context, Done, Outcome};
 use crate::etcd::{EtcdAccess, EtcdClient};
 use crate::host::{bundle, files, flags};
 use crate::kubeadm::{encryption, ownership, trust, wait};
-use crate::kubernetes::api::{Api, percent_encode};
-use crate::kubernetes::types::{ConfigMap, Secret};
+use crate::kubernetes::objects::config_value;
+use crate::kubernetes::prelude::*;
+use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use quorate_proto::v1::{ClusterKey, Code, KeyStage, Problem, RotateKeys};
 use serde_json::json;
 use std::time::Duration;
 
-pub const TOKEN_SECRETS: &str =
-    "/api/v1/secrets?fieldSelector=type%3Dkubernetes.io%2Fservice-account-token";
 /// Pods get the CAs from these.
-const ROOT_CAS: &str = "/api/v1/configmaps?fieldSelector=metadata.name%3Dkube-root-ca.crt";
+const ROOT_CAS: &str = "metadata.name=kube-root-ca.crt";
 /// The controller manager may have to elect a leader first, and writes 20 objects a second.
 const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(300);
 const ETCD_TIMEOUT: Duration = Duration::from_secs(10);
@@ -22,49 +21,59 @@ const PASSES: usize = 3;
 
 pub async fn run(context: &Context, order: &RotateKeys) -> Done {
     ownership::require(context)?;
-    let mut api = Api::new(&context.paths)?;
+    let client = &client::admin(&context.paths)?;
     let signs = order.stage() == KeyStage::Sign;
     let has = |key| order.keys().any(|it| it == key);
     if has(ClusterKey::KubernetesCa) || has(ClusterKey::FrontProxyCa) {
-        trust::publish(context, &mut api).await?;
+        trust::publish(context, client).await?;
     }
     if has(ClusterKey::KubernetesCa) {
-        wait_for_root_cas(context, &mut api).await?;
+        wait_for_root_cas(context, client).await?;
     }
     if signs && has(ClusterKey::ServiceAccount) {
-        for secret in api.list::<Secret>(TOKEN_SECRETS).await? {
+        for secret in token_secrets(client).await? {
             context.say(format!(
                 "replacing the token in Secret {}",
-                secret.metadata.qualified_name()
+                secret.qualified_name()
             ));
             // The controller manager signs a token for a Secret that has none.
-            let path = secret_path(&secret.metadata.namespace, &secret.metadata.name);
-            api.update(&path, |_: &Secret| {
-                Ok(Some(json!({"data": {"token": null}})))
-            })
-            .await?;
+            let secrets = Api::<Secret>::namespaced(client.clone(), secret.namespace_name());
+            secrets
+                .update(secret.name(), |_| {
+                    Ok(Some(json!({"data": {"token": null}})))
+                })
+                .await?;
         }
     }
     if signs && has(ClusterKey::Encryption) {
-        encrypt_secrets(context, &mut api).await?;
+        encrypt_secrets(context, client).await?;
     }
     Ok(Outcome::done())
 }
 
-async fn wait_for_root_cas(context: &Context, api: &mut Api) -> Result<(), Problem> {
+/// The Secrets that hold a token of a service account.
+pub async fn token_secrets(client: &Client) -> Result<Vec<Slim<Secret>>, Problem> {
+    let of_type = ListParams::default().fields("type=kubernetes.io/service-account-token");
+    Api::all(client.clone()).list_all(&of_type).await
+}
+
+async fn wait_for_root_cas(context: &Context, client: &Client) -> Result<(), Problem> {
     let cas = bundle::read(&context.paths.pki().join("ca.crt"))?;
     let what = "kube-controller-manager to publish the CAs";
     wait::until(context, what, CONTROLLER_TIMEOUT, async || {
-        let all: Vec<ConfigMap> = api.list(ROOT_CAS).await?;
+        let all: Vec<ConfigMap> = Api::all(client.clone())
+            .list_all(&ListParams::default().fields(ROOT_CAS))
+            .await?;
         // A --root-ca-file of the user's may have more.
         let lacks = |it: &&ConfigMap| {
-            cas.iter()
-                .any(|ca| !bundle::blocks(it.data.text("ca.crt")).contains(ca))
+            cas.iter().any(|ca| {
+                !bundle::blocks(config_value(it, "ca.crt").unwrap_or_default()).contains(ca)
+            })
         };
         match all.iter().find(lacks) {
             Some(it) => Err(Problem::new(
                 Code::NotReady,
-                format!("ConfigMap {} lacks a CA", it.metadata.qualified_name()),
+                format!("ConfigMap {} lacks a CA", it.qualified_name()),
             )),
             None => Ok(()),
         }
@@ -73,7 +82,7 @@ async fn wait_for_root_cas(context: &Context, api: &mut Api) -> Result<(), Probl
 }
 
 /// Rewrites the Secrets, one at a time, until etcd has none that the key in use has not encrypted.
-async fn encrypt_secrets(context: &Context, api: &mut Api) -> Result<(), Problem> {
+async fn encrypt_secrets(context: &Context, client: &Client) -> Result<(), Problem> {
     let paths = &context.paths;
     let failed = |what: String| Problem::new(Code::KeyRotation, what);
     let prefix = encryption::prefix(&paths.pki())?
@@ -97,10 +106,8 @@ async fn encrypt_secrets(context: &Context, api: &mut Api) -> Result<(), Problem
         ));
         for (namespace, name) in stale.iter().filter_map(|it| it.split_once('/')) {
             // An API server stores an unchanged object again if another key has encrypted it.
-            api.update(&secret_path(namespace, name), |_: &Secret| {
-                Ok(Some(json!({})))
-            })
-            .await?;
+            let secrets = Api::<Secret>::namespaced(client.clone(), namespace);
+            secrets.update(name, |_| Ok(Some(json!({})))).await?;
         }
     }
     Err(failed(format!(
@@ -126,12 +133,4 @@ async fn etcd(context: &Context) -> Result<EtcdClient, Problem> {
         }
     }
     Ok(EtcdClient::new(&access, ETCD_TIMEOUT))
-}
-
-fn secret_path(namespace: &str, name: &str) -> String {
-    format!(
-        "/api/v1/namespaces/{}/secrets/{}",
-        percent_encode(namespace),
-        percent_encode(name)
-    )
 }

@@ -4,7 +4,7 @@ use super::{Keep, KeyFiles, Pki, leaves, missing_keys, survey};
 use crate::context::{Context, Distro, Done, Outcome, malformed};
 use crate::etcd::standalone::health;
 use crate::host::{bundle, files};
-use crate::json::from_bytes;
+
 use crate::kubeadm::{encryption, root_kubeconfig, trust};
 use crate::orders::{owned_files, update};
 use crate::state::next_keys::{self, NextKeys};
@@ -114,7 +114,9 @@ pub(super) fn advance(
     let location = context.paths.on_host(&file);
     keep(&file)?;
     let Some(private) = key.private else {
-        return encryption::advance(&pki.folder, &from_bytes(new(key.bundle)?.as_bytes()), stage);
+        let provider =
+            serde_json::from_str(new(key.bundle)?).map_err(|_| missing_keys().at(key.bundle))?;
+        return encryption::advance(&pki.folder, &provider, stage);
     };
 
     let present = bundle::read(&file)?;

@@ -1,15 +1,15 @@
 //! Finds what a rotation cannot do, or leaves to the operator. Changes nothing.
 
-use super::objects::TOKEN_SECRETS;
+use super::objects::token_secrets;
 use super::{KeyFiles, missing_keys};
 use crate::context::{Context, Done, Outcome};
 use crate::findings::{fatal, warning};
 use crate::host::{bundle, files, flags};
-use crate::kubernetes::api::Api;
-use crate::kubernetes::objects::BUDGETS;
-use crate::kubernetes::types::{Budget, Pod, Secret};
+use crate::kubernetes::objects::nodes;
+use crate::kubernetes::prelude::*;
 use crate::kubernetes::{evictions, key_users};
 use crate::state::next_keys::NextKeys;
+use k8s_openapi::api::core::v1::Pod;
 use quorate_proto::kubeadm::ours::CERTIFICATES;
 use quorate_proto::v1::{CheckName, ClusterKey, Code, Finding, KeyStage, Problem, RotateKeys};
 
@@ -18,7 +18,7 @@ const NAMED: usize = 10;
 
 pub async fn run(context: &Context, order: &RotateKeys) -> Done {
     let keys = KeyFiles::of(order)?;
-    let mut api = Api::new(&context.paths)?;
+    let client = &client::admin(&context.paths)?;
     let has = |key| keys.iter().any(|it| it.key == key);
     let mut warnings: Vec<Finding> = Vec::new();
     let mut warn = |names: Vec<String>, what: &str, next: &str| {
@@ -49,28 +49,31 @@ pub async fn run(context: &Context, order: &RotateKeys) -> Done {
         "add yours again afterwards",
     );
     if has(ClusterKey::KubernetesCa) || has(ClusterKey::ServiceAccount) {
-        let mut all: Vec<Pod> = api.list("/api/v1/pods").await?;
-        all.sort_by(|a, b| a.spec.node_name.cmp(&b.spec.node_name));
-        let nodes = all.chunk_by(|a, b| a.spec.node_name == b.spec.node_name);
-        let nodes = Vec::from_iter(
-            nodes.map(|pods| key_users::of_node(pods, i64::MAX, key_users::Spare::Immovable)),
-        );
-        let name = |pod: &&Pod| pod.metadata.qualified_name();
+        let (mut kept, mut kept_plugins) = (Vec::new(), Vec::new());
+        // The pods of one node are in memory at a time. The empty name selects those that have no node yet.
+        for node in nodes::uids(client)
+            .await?
+            .into_keys()
+            .chain([String::new()])
+        {
+            let pods = Api::<Pod>::all(client.clone())
+                .list_cached(&on_node(&node))
+                .await?;
+            let users = key_users::of_node(&pods, i64::MAX, key_users::Spare::Immovable);
+            kept.extend(users.kept.into_iter().map(Pod::qualified_name));
+            kept_plugins.extend(users.kept_plugins.into_iter().map(Pod::qualified_name));
+        }
         warn(
-            nodes.iter().flat_map(|node| &node.kept).map(name).collect(),
+            kept,
             "pods that run to completion and pods without a controller are not restarted",
             "if they call the API, create them again before you complete the rotation",
         );
         warn(
-            nodes
-                .iter()
-                .flat_map(|node| &node.kept_plugins)
-                .map(name)
-                .collect(),
+            kept_plugins,
             "these storage plugins are not restarted, because a pod that stays has a volume on their node",
             "delete them once that pod has ended, and before you complete the rotation",
         );
-        let budgets: Vec<Budget> = api.list(BUDGETS).await?;
+        let budgets = evictions::all_budgets(client).await?;
         warn(
             evictions::blocking(budgets.iter()),
             "these PodDisruptionBudgets allow no eviction",
@@ -78,12 +81,9 @@ pub async fn run(context: &Context, order: &RotateKeys) -> Done {
         );
     }
     if has(ClusterKey::ServiceAccount) {
-        let secrets: Vec<Secret> = api.list(TOKEN_SECRETS).await?;
+        let secrets = token_secrets(client).await?;
         warn(
-            secrets
-                .iter()
-                .map(|it| it.metadata.qualified_name())
-                .collect(),
+            secrets.iter().map(|it| it.qualified_name()).collect(),
             "the completion replaces the tokens in these Secrets",
             "copies of them stop working then, so hand out the new ones",
         );

@@ -10,10 +10,11 @@ pub mod tests;
 use super::join_material::ca_hash;
 use crate::context::{Context, Done, Outcome, malformed};
 use crate::host::files;
-use crate::json::from_yaml;
+use crate::json::parse_yaml;
 use crate::kubeadm::baseline;
 use crate::state::{earlier_coordinator, markers};
 use quorate_proto::v1::{Adopt, Code, Discover, Problem};
+use serde::de::DeserializeOwned;
 
 pub async fn discover(context: &Context, order: &Discover) -> Done {
     let mut outcome = Outcome::done();
@@ -36,7 +37,7 @@ pub async fn adopt(context: &Context, order: &Adopt) -> Done {
         .as_ref()
         .ok_or_else(|| malformed("the order has no adopted cluster"))?;
     if wanted.member || wanted.worker {
-        let own = node::identify(paths, wanted);
+        let own = node::identify(paths, wanted)?;
         if ca_hash(paths).ok().as_ref() != Some(&order.ca_hash)
             || (&own.name, own.member) != (&wanted.name, wanted.member)
         {
@@ -53,7 +54,7 @@ pub async fn adopt(context: &Context, order: &Adopt) -> Done {
                 wanted.name
             )));
         }
-        if let Some(refusal) = node::refusals(paths, &own).await.into_iter().next() {
+        if let Some(refusal) = node::refusals(paths, &own).await?.into_iter().next() {
             return Err(refusal);
         }
         baseline::remove(paths)?;
@@ -78,9 +79,16 @@ pub async fn adopt(context: &Context, order: &Adopt) -> Done {
     Ok(Outcome::done())
 }
 
-/// A file that is missing or invalid counts as empty.
-fn read_yaml<T: From<serde_json::Value>>(file: &std::path::Path) -> T {
-    from_yaml(&files::read_text(file).unwrap_or_default())
+/// A file that is missing counts as empty.
+fn read_yaml<T: DeserializeOwned + Default>(file: &std::path::Path) -> Result<T, Problem> {
+    let Some(bytes) = files::read_optional(file)? else {
+        return Ok(T::default());
+    };
+    parse_yaml(&String::from_utf8_lossy(&bytes)).map_err(|reason| {
+        refusal(format!("cannot read {}", file.display()))
+            .because(reason)
+            .next("correct the file, then adopt the cluster")
+    })
 }
 
 fn refusal(what: impl Into<String>) -> Problem {

@@ -6,11 +6,11 @@ use crate::context::{Context, Done, Outcome};
 use crate::findings::warning;
 use crate::host::{files, key_pair};
 use crate::kubeadm::ownership;
-use crate::kubernetes::api::Api;
-use crate::kubernetes::objects::serving_csrs::{LIST, PATH, node, pending};
-use crate::kubernetes::types::Csr;
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
+use crate::kubernetes::calls::CONFLICT;
+use crate::kubernetes::objects::serving_csrs::{for_serving, node, pending};
+use crate::kubernetes::prelude::*;
+use k8s_openapi::api::certificates::v1::CertificateSigningRequest;
+
 use quorate_pki::inspect_request;
 use quorate_proto::kubeadm::kubelet_names::{KubeletNames, Refusal};
 use quorate_proto::v1::{ApproveServing, CheckName, Code, Finding, NodeConfig, Problem};
@@ -27,24 +27,31 @@ const MAX_REASONS: usize = 8;
 
 pub async fn run(context: &Context, order: &ApproveServing) -> Done {
     ownership::require(context)?;
-    let mut api = Api::new(&context.paths)?;
-    let list = api.list(LIST).await?;
+    let requests = requests(context)?;
+    let list = requests.list_all(&for_serving()).await?;
     let (valid, refusals) = review(context, order, &list)?;
     for request in valid {
-        let name = &request.metadata.name;
+        let name = request.name();
         let node = node(request).unwrap_or_default();
         context.say(format!("approving CSR {name} of node {node}"));
         // On a conflict, either someone else has decided or the next order will.
-        api.merge(&format!("{PATH}/{name}/approval"), &approval(request))
-            .await?;
+        let (params, patch) = (PatchParams::default(), Patch::Merge(approval(request)));
+        client::unless(
+            &[CONFLICT],
+            requests.patch_approval(name, &params, &patch).await,
+        )?;
     }
     Ok(Outcome::with(|result| result.findings = refusals))
+}
+
+fn requests(context: &Context) -> Result<Api<CertificateSigningRequest>, Problem> {
+    client::admin(&context.paths).map(Api::all)
 }
 
 /// The warnings that [`run`] would have. There are none if the API server does not answer, which another check reports.
 pub async fn check(context: &Context, order: &ApproveServing) -> Vec<Finding> {
     let refusals = async {
-        let list = Api::new(&context.paths)?.list(LIST).await?;
+        let list = requests(context)?.list_all(&for_serving()).await?;
         Ok::<_, Problem>(review(context, order, &list)?.1)
     };
     let answer = tokio::time::timeout(CHECK_TIMEOUT, refusals).await;
@@ -55,8 +62,8 @@ pub async fn check(context: &Context, order: &ApproveServing) -> Vec<Finding> {
 fn review<'a>(
     context: &Context,
     order: &ApproveServing,
-    list: &'a [Csr],
-) -> Result<(Vec<&'a Csr>, Vec<Finding>), Problem> {
+    list: &'a [CertificateSigningRequest],
+) -> Result<(Vec<&'a CertificateSigningRequest>, Vec<Finding>), Problem> {
     let served = files::read_optional(&context.paths.pki().join("apiserver.crt"))?;
     let served = served.and_then(|it| key_pair::first_certificate(&String::from_utf8_lossy(&it)));
     let served = served
@@ -75,10 +82,9 @@ fn review<'a>(
         let Some(config) = config else { continue };
         match validate(request, config, &names) {
             Ok(()) => valid.push(request),
-            Err(reasons) => drop(refusals.insert(
-                &config.name,
-                refused(&request.metadata.name, config, &reasons),
-            )),
+            Err(reasons) => {
+                drop(refusals.insert(&config.name, refused(request.name(), config, &reasons)))
+            }
         }
     }
     let finding = |(node, problem)| warning(CheckName::KubeletServing.of(node), problem);
@@ -87,25 +93,22 @@ fn review<'a>(
 
 /// Validates a CSR and returns the reasons to reject it.
 fn validate(
-    request: &Csr,
+    request: &CertificateSigningRequest,
     config: &NodeConfig,
     names: &KubeletNames<'_>,
 ) -> Result<(), Vec<String>> {
     let mut wrong = Vec::new();
     let spec = &request.spec;
-    if !spec.groups.iter().any(|it| it == GROUP) {
+    if !items(&spec.groups).iter().any(|it| it == GROUP) {
         wrong.push(format!("the requester is not in the group {GROUP}"));
     }
-    let usages = Vec::from_iter(spec.usages.iter().map(String::as_str));
+    let usages = Vec::from_iter(items(&spec.usages).iter().map(String::as_str));
     if !usages.contains(&"server auth") || usages.iter().any(|it| !USAGES.contains(it)) {
         wrong.push(format!("it has unexpected usages: {}", usages.join(", ")));
     }
-    let asked = STANDARD
-        .decode(&spec.request)
-        .ok()
-        .and_then(|bytes| String::from_utf8(bytes).ok())
-        .ok_or_else(|| vec!["it cannot be decoded".to_owned()])?;
-    let asked = inspect_request(&asked).map_err(|error| vec![error.to_string()])?;
+    let asked =
+        str::from_utf8(&spec.request.0).map_err(|_| vec!["it cannot be decoded".to_owned()])?;
+    let asked = inspect_request(asked).map_err(|error| vec![error.to_string()])?;
     let subject = format!("system:node:{}", config.name);
     if asked.common_name != subject || asked.organization != [GROUP] || asked.other_attributes > 0 {
         wrong.push(format!("its subject is not CN={subject}, O={GROUP}"));
@@ -126,8 +129,8 @@ fn validate(
     if wrong.is_empty() { Ok(()) } else { Err(wrong) }
 }
 
-fn approval(request: &Csr) -> Value {
-    request.metadata.unless_changed(json!({
+fn approval(request: &CertificateSigningRequest) -> Value {
+    request.unless_changed(json!({
         "status": {"conditions": [{
             "type": "Approved",
             "status": "True",
@@ -141,7 +144,7 @@ fn refused(name: &str, config: &NodeConfig, reasons: &[String]) -> Problem {
         Code::ServingRequestRefused,
         format!("CSR {name} of node {} was not approved", config.name),
     )
-    .at(format!("{PATH}/{name}"))
+    .at(format!("CertificateSigningRequest {name}"))
     .because(reasons.join("; "))
     .next(format!(
         "if these names are the node's own, add them to kubernetes.kubeletCertificateNames and apply the cluster file; otherwise: kubectl certificate deny {name}"

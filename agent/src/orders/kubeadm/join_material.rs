@@ -2,14 +2,16 @@
 
 use crate::context::{Context, Done, Outcome};
 use crate::host::{bundle, files, flags};
-use crate::kubeadm::bootstrap_token::{self, SECRETS, Token};
+use crate::kubeadm::bootstrap_token::{self, Token};
 use crate::kubeadm::wait::{self, until};
 use crate::kubeadm::{baseline, flag_files, ownership, pki};
-use crate::kubernetes::api::Api;
 use crate::kubernetes::objects::cluster_info;
-use crate::kubernetes::objects::tokens::TOKENS;
+use crate::kubernetes::objects::in_system;
+use crate::kubernetes::objects::tokens;
+use crate::kubernetes::prelude::*;
 use crate::paths::Paths;
 use crate::state::{restored_keys, written_files};
+use k8s_openapi::api::core::v1::Secret;
 use quorate_pki::spki_pin_of_cert_pem;
 use quorate_proto::kubeadm::encryption::{FLAG, keys};
 use quorate_proto::v1::{Code, ExportJoinMaterial, FlagFile, JoinMaterial, Problem};
@@ -105,14 +107,17 @@ pub fn ca_hash(paths: &Paths) -> Result<String, Problem> {
 /// Creates a bootstrap token for the node, and revokes those of earlier attempts.
 async fn create_token(context: &Context, node: &str) -> Result<String, Problem> {
     let lifetime = bootstrap_token::lifetime(&context.cluster()?.token_ttl)?;
-    let mut api = Api::new(&context.paths)?;
-    let list = api.list(TOKENS).await?;
+    let client = &client::admin(&context.paths)?;
+    let list = tokens::list(client).await?;
+    let secrets = in_system::<Secret>(client);
     for name in bootstrap_token::secrets_for_node(node, &list) {
-        api.delete(&format!("{SECRETS}/{name}")).await?;
+        secrets
+            .delete_if_present(&name, &DeleteParams::default())
+            .await?;
     }
     let token = Token::random();
     let secret = token.secret(node, jiff::Timestamp::now() + lifetime);
-    if api.create(SECRETS, &secret).await?.is_none() {
+    if secrets.create_from(&secret).await?.is_none() {
         return Err(Problem::new(
             Code::Token,
             "a bootstrap token with the generated ID already exists",
@@ -122,7 +127,8 @@ async fn create_token(context: &Context, node: &str) -> Result<String, Problem> 
 
     let what = "the token's signature";
     let signed = until(context, what, SIGNING_TIMEOUT, async || {
-        let signers = cluster_info::signer_ids(&api.get_or_empty(cluster_info::PATH).await?);
+        let info = cluster_info::api(client).find(cluster_info::NAME).await?;
+        let signers = info.as_ref().map_or_default(cluster_info::signer_ids);
         wait::ready_if(signers.contains(&token.id), "not signed yet")
     });
     if signed.await.is_err() {

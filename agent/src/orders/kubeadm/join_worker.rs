@@ -8,13 +8,15 @@ use crate::kubeadm::config::Config;
 use crate::kubeadm::kubelet::{self, kubelet_target};
 use crate::kubeadm::layout::{BOOTSTRAP_KUBELET, KUBELET_SETTINGS};
 use crate::kubeadm::{baseline, crash_loop, ownership, security, wait};
+use crate::kubernetes::calls::NOT_FOUND;
 use crate::kubernetes::kubelet_probe;
-use crate::kubernetes::objects::nodes;
-use crate::net::http::{Call, Connection, Response};
+use crate::kubernetes::prelude::*;
+use k8s_openapi::api::core::v1::Node;
+
 use crate::state::markers;
-use hyper::Method;
+
 use quorate_proto::kubeadm::CRI_SOCKET;
-use quorate_proto::v1::{Code, JoinWorker, Problem};
+use quorate_proto::v1::{JoinWorker, Problem};
 use serde_json::json;
 use std::time::Duration;
 
@@ -71,18 +73,10 @@ async fn already_joined(context: &Context) -> Result<bool, Problem> {
     {
         return Ok(false);
     }
-    let path = nodes::node_path(&context.node()?.name);
+    let nodes = Api::<Node>::all(client::connect(target, CALL_TIMEOUT)?);
     let patch = json!({"metadata": {"annotations": {"kubeadm.alpha.kubernetes.io/cri-socket": CRI_SOCKET}}});
-    let call = Call {
-        method: Method::PATCH,
-        body: Some(patch.to_string().into()),
-        ..Call::get(&path)
-    };
-    let answer = Connection::open(&target, CALL_TIMEOUT)
-        .await?
-        .call(call, CALL_TIMEOUT)
-        .await?;
-    if !accepted(&answer)? {
+    let (params, patch) = (PatchParams::default(), Patch::Merge(patch));
+    if !accepted(nodes.patch(&context.node()?.name, &params, &patch).await)? {
         return Ok(false);
     }
     files::remove(&paths.kubernetes(BOOTSTRAP_KUBELET))?;
@@ -100,22 +94,16 @@ async fn wait_for_kubelet(
 }
 
 /// The join is incomplete if the Node does not exist or the cluster rejects the kubelet's credentials.
-fn accepted(answer: &Response) -> Result<bool, Problem> {
-    match answer.status {
-        200..=299 => Ok(true),
-        401 | 403 | 404 => Ok(false),
-        status => Err(Problem::new(
-            Code::ApiRefused,
-            format!("the API server returned HTTP {status} for this node's Node object"),
-        )
-        .because("the control plane is not healthy")),
-    }
+fn accepted(patched: kube::Result<Node>) -> Result<bool, Problem> {
+    let node = client::unless(&[401, 403, NOT_FOUND], patched);
+    node.map(|it| it.is_some())
+        .map_err(|it| it.because("the control plane is not healthy"))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kubernetes::testing::response;
+    use crate::kubernetes::testing::FakeApi;
     use crate::testing::context::{FakeArtifacts, context};
 
     #[tokio::test]
@@ -129,8 +117,10 @@ mod tests {
         assert!(wait_for_kubelet(&context, health).await);
     }
 
-    #[test]
-    fn recognizes_a_completed_join() {
+    #[tokio::test]
+    async fn recognizes_a_completed_join() {
+        let fake = FakeApi::start().await;
+        let nodes = Api::<Node>::all(fake.kube());
         for (status, expected) in [
             (200, Some(true)),
             (401, Some(false)),
@@ -138,7 +128,8 @@ mod tests {
             (404, Some(false)),
             (500, None),
         ] {
-            assert_eq!(accepted(&response(status, "")).ok(), expected, "{status}");
+            fake.reply(&nodes.path("w1"), status, "{}");
+            assert_eq!(accepted(nodes.get("w1").await).ok(), expected, "{status}");
         }
     }
 }

@@ -12,7 +12,7 @@ use crate::kubernetes::api::{self, Api};
 use crate::kubernetes::health::workload::Workload;
 use crate::kubernetes::inventory::{self, ADMINS, BuiltIn, copies::Copies};
 use crate::kubernetes::kubeconfig::Kubeconfig;
-use crate::kubernetes::objects::nodes::NODES;
+
 use crate::net::http::Target;
 use crate::orders::nodes::recreate;
 use crate::orders::spread_dns;
@@ -40,7 +40,7 @@ pub async fn list(context: &Context, order: &ListMissing) -> Done {
         .iter()
         .all(|object| object.unseen || object.name != ADMINS)
     {
-        let mut of_nodes = recreate::missing(&api.list(NODES).await?, &order.nodes);
+        let mut of_nodes = recreate::missing(&recreate::all(&api.kube()).await?, &order.nodes);
         of_nodes.retain(|object| !missing.contains(object));
         missing.extend(of_nodes);
     }
@@ -60,11 +60,11 @@ pub async fn run(context: &Context, action: &ApplyManifests, order: &PutBack) ->
         authorize_admins(context, &mut api).await?;
     }
     for node in &order.nodes {
-        recreate::run(context, &mut api, node, copies.node(&node.name)).await?;
+        recreate::run(context, &api.kube(), node, copies.node(&node.name)).await?;
     }
     create_built_in(context, &mut api, &copies, &order.objects).await?;
     addons::put_back(context, action, &order.objects).await?;
-    recreate::await_kubelets(context, &mut api, &order.nodes).await;
+    recreate::await_kubelets(context, &api.kube(), &order.nodes).await;
     read_afresh(context, &mut api).await?;
     Ok(Outcome::done())
 }
@@ -165,6 +165,7 @@ async fn authorize_admins(context: &Context, api: &mut Api) -> Result<(), Proble
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::kubernetes::objects::nodes::NODES;
     use crate::kubernetes::testing::FakeApi;
     use crate::orders::testing::context_at;
 

@@ -7,10 +7,13 @@ use crate::kubeadm::command::{capture_stdout, kubeadm, phase};
 use crate::kubeadm::config::Config;
 use crate::kubeadm::documents::{self, Kind};
 use crate::kubeadm::ownership;
-use crate::kubernetes::api::Api;
 use crate::kubernetes::health::workload::Workload;
+use crate::kubernetes::objects::config_value;
+use crate::kubernetes::objects::in_system;
 use crate::kubernetes::objects::{kube_proxy, kubeadm_config};
-use crate::kubernetes::types::ConfigMap;
+use crate::kubernetes::prelude::*;
+use k8s_openapi::api::apps::v1::DaemonSet;
+use k8s_openapi::api::core::v1::ConfigMap;
 use quorate_proto::kubeadm::documents::read;
 use quorate_proto::v1::{Code, Problem, UploadConfig};
 use serde_json::{Value, json};
@@ -43,7 +46,9 @@ pub async fn run(context: &Context, action: &UploadConfig) -> Done {
 /// With the version that the cluster runs, which differs from the cluster file's before an update and after `kubeadm upgrade`.
 pub async fn running_config(context: &Context) -> Result<Config, Problem> {
     let mut cluster = context.cluster()?.clone();
-    let stored = Api::new(&context.paths)?.get(kubeadm_config::PATH).await?;
+    let stored = in_system(&client::admin(&context.paths)?)
+        .find(kubeadm_config::NAME)
+        .await?;
     if let Some(version) = stored.as_ref().and_then(running_version) {
         cluster.version = version;
     }
@@ -54,7 +59,8 @@ pub async fn running_config(context: &Context) -> Result<Config, Problem> {
 /// Deployment, and also a Corefile that differs from the default one only in its upstream server.
 async fn update_coredns(context: &Context, config: &str) -> Result<(), Problem> {
     let coredns = Workload::coredns();
-    match Api::new(&context.paths)?.exists(&coredns.path()).await? {
+    let deployments = coredns.api(&client::admin(&context.paths)?);
+    match deployments.exists(&coredns.name).await? {
         true => set_image(context, &coredns, config).await,
         false => phase(context, &["addon", "coredns"], config).await,
     }
@@ -66,9 +72,11 @@ pub async fn set_image(
     workload: &Workload,
     config: &str,
 ) -> Result<(), Problem> {
-    let mut api = Api::new(&context.paths)?;
-    let path = workload.path();
-    let mut deployment: Value = api.get_or_empty(&path).await?;
+    let objects = workload.api(&client::admin(&context.paths)?);
+    let mut deployment = objects
+        .find(&workload.name)
+        .await?
+        .map_or_default(|it| it.data);
     let listed = capture_stdout(context, &["config", "images", "list"], config).await?;
     let name = format!("/{}:", workload.name);
     let image = listed.lines().find(|it| it.contains(&name));
@@ -78,12 +86,12 @@ pub async fn set_image(
             Code::KubeadmFailed,
             format!("cannot determine the image of {}", workload.name),
         )
-        .at(&path));
+        .at(objects.path(&workload.name)));
     };
     *field = json!(image.trim());
     let containers = &deployment["spec"]["template"]["spec"]["containers"];
     let patch = json!({"spec": {"template": {"spec": {"containers": containers}}}});
-    api.merge(&path, &patch).await.map(drop)
+    objects.merge(&workload.name, &patch).await.map(drop)
 }
 
 /// Installs kube-proxy, or changes what the documents have changed. kubeadm's phase would replace the whole ConfigMap and DaemonSet.
@@ -93,8 +101,12 @@ async fn update_kube_proxy(
     previous: &[String],
 ) -> Result<(), Problem> {
     const PHASE: [&str; 4] = ["init", "phase", "addon", "kube-proxy"];
-    let mut api = Api::new(&context.paths)?;
-    if !api.exists(kube_proxy::DAEMON_SET).await? || !api.exists(kube_proxy::PATH).await? {
+    let client = &client::admin(&context.paths)?;
+    let (daemon_sets, maps) = (
+        in_system::<DaemonSet>(client),
+        in_system::<ConfigMap>(client),
+    );
+    if !daemon_sets.exists(kube_proxy::NAME).await? || !maps.exists(kube_proxy::NAME).await? {
         kubeadm(context, &PHASE, config).await?;
         return bootstrap::request_cpu_for_kube_proxy(context).await;
     }
@@ -107,11 +119,16 @@ async fn update_kube_proxy(
     let generated = read(&printed)?
         .into_iter()
         .find(|it| it["kind"] == "ConfigMap");
-    let generated = ConfigMap::from(generated.unwrap_or_default());
+    let generated = serde_json::from_value(generated.unwrap_or_default()).map_err(|_| {
+        Problem::new(
+            Code::KubeadmFailed,
+            "kubeadm has printed no ConfigMap for kube-proxy",
+        )
+    })?;
     let [before, after] = [previous, &context.cluster()?.kubeadm_documents]
         .map(|it| documents::parse(it).unwrap_or_default());
     let settings = [&before, &after].map(|it| merged(it, Kind::KubeProxy));
-    api.update(kube_proxy::PATH, |it| {
+    maps.update(kube_proxy::NAME, |it| {
         kube_proxy::settings_patch(it, &generated, settings.each_ref())
     })
     .await?;
@@ -123,7 +140,7 @@ async fn update_kube_proxy(
     // kube-proxy reads its ConfigMap only when it starts. A changed pod template replaces its pods one at a time.
     let annotations = json!({REVISION: context.order.generation.to_string()});
     let patch = json!({"spec": {"template": {"metadata": {"annotations": annotations}}}});
-    api.merge(kube_proxy::DAEMON_SET, &patch).await.map(drop)
+    daemon_sets.merge(kube_proxy::NAME, &patch).await.map(drop)
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -163,7 +180,7 @@ fn merged(all: &[(Kind, Value)], kind: Kind) -> Value {
 }
 
 fn running_version(config_map: &ConfigMap) -> Option<String> {
-    let text = config_map.data.get("ClusterConfiguration")?;
+    let text = config_value(config_map, "ClusterConfiguration")?;
     let configuration: Value = quorate_proto::yaml::from_str(text).ok()?;
     Some(configuration["kubernetesVersion"].as_str()?.to_owned())
 }
@@ -172,6 +189,7 @@ fn running_version(config_map: &ConfigMap) -> Option<String> {
 mod tests {
     use super::*;
     use crate::host::tool::Output;
+    use crate::kubernetes::testing;
     use crate::kubernetes::testing::FakeApi;
     use crate::orders::testing::{context_at, with_programs};
 
@@ -234,7 +252,10 @@ mod tests {
     #[test]
     fn the_version_of_an_upgraded_cluster_is_read() {
         let stored = json!({"data": {"ClusterConfiguration": "kubernetesVersion: v1.34.1\n"}});
-        assert_eq!(running_version(&stored.into()).as_deref(), Some("v1.34.1"));
+        assert_eq!(
+            running_version(&testing::object(stored)).as_deref(),
+            Some("v1.34.1")
+        );
         assert_eq!(running_version(&ConfigMap::default()), None);
     }
 }

@@ -2,9 +2,9 @@
 
 use crate::context::{Context, Done, Outcome};
 use crate::kubeadm::ownership;
-use crate::kubernetes::api::Api;
-use crate::kubernetes::objects::nodes;
-use crate::kubernetes::types::Node;
+use crate::kubernetes::prelude::*;
+use k8s_openapi::api::core::v1::Node;
+
 use quorate_proto::v1::{Problem, UncordonNode};
 use serde_json::{Value, json};
 
@@ -41,30 +41,30 @@ pub async fn uncordon(context: &Context, order: &UncordonNode) -> Done {
         true => Change::Undo(Purpose::Temporary),
         false => Change::Uncordon,
     };
-    let mut api = Api::new(&context.paths)?;
-    apply(&mut api, &order.name, change).await?;
+    let client = &client::admin(&context.paths)?;
+    apply(client, &order.name, change).await?;
     if order.after_removal {
-        apply(&mut api, &order.name, Change::Undo(Purpose::Removal)).await?;
+        apply(client, &order.name, Change::Undo(Purpose::Removal)).await?;
     }
     Ok(Outcome::done())
 }
 
 /// Does nothing if the Node does not exist.
-pub async fn apply(api: &mut Api, name: &str, change: Change) -> Result<(), Problem> {
-    let path = nodes::node_path(name);
-    api.update(&path, |node| Ok(patch(node, change))).await?;
+pub async fn apply(client: &Client, name: &str, change: Change) -> Result<(), Problem> {
+    let nodes = Api::<Node>::all(client.clone());
+    nodes.update(name, |node| Ok(patch(node, change))).await?;
     Ok(())
 }
 
 /// Whether a rollout has yet to put the node back.
 pub fn is_temporary(node: &Node) -> bool {
-    node.spec.unschedulable
-        && node.metadata.annotations.get(ANNOTATION) == Some(Purpose::Temporary.value())
+    node.spec().unschedulable == Some(true)
+        && node.annotation(ANNOTATION) == Some(Purpose::Temporary.value())
 }
 
 fn patch(node: &Node, change: Change) -> Option<Value> {
-    let cordoned = node.spec.unschedulable;
-    let recorded = node.metadata.annotations.get(ANNOTATION);
+    let cordoned = node.spec().unschedulable == Some(true);
+    let recorded = node.annotation(ANNOTATION);
     let (needed, purpose) = match change {
         Change::Cordon(purpose) => {
             let takes_over =
@@ -75,23 +75,24 @@ fn patch(node: &Node, change: Change) -> Option<Value> {
         Change::Uncordon => (cordoned || recorded.is_some(), None),
     };
     let patch = json!({"metadata": {"annotations": {ANNOTATION: purpose}}, "spec": {"unschedulable": purpose.map(|_| true)}});
-    needed.then(|| node.metadata.unless_changed(patch))
+    needed.then(|| node.unless_changed(patch))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::kubernetes::testing;
 
     #[test]
     fn an_administrators_cordon_is_neither_claimed_nor_undone() {
         let cordon = Change::Cordon(Purpose::Temporary);
         let undo = Change::Undo(Purpose::Temporary);
-        let theirs = json!({"spec": {"unschedulable": true}}).into();
+        let theirs = testing::object(json!({"spec": {"unschedulable": true}}));
         assert_eq!(patch(&theirs, cordon), None);
         assert_eq!(patch(&theirs, undo), None);
         assert!(patch(&theirs, Change::Uncordon).is_some());
-        let ours = Node::from(patch(&Node::default(), cordon).unwrap());
-        assert!(ours.spec.unschedulable);
+        let ours = testing::object::<Node>(patch(&Node::default(), cordon).unwrap());
+        assert!(is_temporary(&ours));
         assert!(patch(&ours, undo).unwrap()["spec"]["unschedulable"].is_null());
         assert_eq!(patch(&ours, Change::Undo(Purpose::Removal)), None);
     }

@@ -5,12 +5,13 @@ use super::{evicted, restart};
 use crate::context::{Context, Done, Outcome};
 use crate::kubeadm::command::report_line;
 use crate::kubeadm::ownership;
-use crate::kubernetes::api::Api;
 use crate::kubernetes::evictions;
 use crate::kubernetes::kubectl::kubectl;
-use crate::kubernetes::objects::{self, nodes};
-use crate::kubernetes::types::covers;
-use crate::kubernetes::types::{Budget, Node, Pod};
+use crate::kubernetes::matching::covers;
+use crate::kubernetes::objects::pods;
+use crate::kubernetes::prelude::*;
+use k8s_openapi::api::core::v1::{Node, Pod};
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use quorate_proto::v1::{Code, DrainNode, Problem};
 use std::time::Duration;
 
@@ -25,14 +26,14 @@ const REASON_LINES: usize = 6;
 
 pub async fn run(context: &Context, order: &DrainNode) -> Done {
     ownership::require(context)?;
-    let mut api = Api::new(&context.paths)?;
+    let client = &client::admin(&context.paths)?;
     let is_rollout = order.ready_seconds > 0;
     // What allowed the drain may no longer hold after a wait.
-    if is_rollout && evicted::wait(context, &mut api, order.ready_seconds).await? {
+    if is_rollout && evicted::wait(context, client, order.ready_seconds).await? {
         let what = "the drain has waited for evicted pods, and is decided again";
         return Err(Problem::new(Code::DrainPostponed, what).at(&order.name));
     }
-    let Some(node) = api.get::<Node>(&nodes::node_path(&order.name)).await? else {
+    let Some(node) = Api::<Node>::all(client.clone()).find(&order.name).await? else {
         context.say(format!("node {} not found", order.name));
         return Ok(Outcome::done());
     };
@@ -41,19 +42,19 @@ pub async fn run(context: &Context, order: &DrainNode) -> Done {
         true => Purpose::Temporary,
         false => Purpose::Removal,
     };
-    cordon::apply(&mut api, &order.name, Change::Cordon(purpose)).await?;
-    if is_rollout && let Err(problem) = evicted::record(&mut api, &order.name).await {
+    cordon::apply(client, &order.name, Change::Cordon(purpose)).await?;
+    if is_rollout && let Err(problem) = evicted::record(client, &order.name).await {
         context.warn(format!(
             "the next drain will not wait for these pods: {problem}"
         ));
     }
     let drained = match order.before_unix {
-        0 => evict_all(context, &mut api, order, node.is_ready()).await,
-        _ => restart::drain(context, &mut api, order).await,
+        0 => evict_all(context, client, order, node.is_ready()).await,
+        _ => restart::drain(context, client, order).await,
     };
     // The node stays in the cluster, so make it schedulable again.
     if drained.is_err()
-        && let Err(other) = cordon::apply(&mut api, &order.name, Change::Undo(purpose)).await
+        && let Err(other) = cordon::apply(client, &order.name, Change::Undo(purpose)).await
     {
         context.say(format!("cannot uncordon {}: {other}", order.name));
     }
@@ -62,7 +63,7 @@ pub async fn run(context: &Context, order: &DrainNode) -> Done {
 
 async fn evict_all(
     context: &Context,
-    api: &mut Api,
+    client: &Client,
     order: &DrainNode,
     ready: bool,
 ) -> Result<(), Problem> {
@@ -77,8 +78,8 @@ async fn evict_all(
         return Ok(());
     };
     if let (Ok(pods), Ok(budgets)) = (
-        api.list(&nodes::pods_path(&order.name)).await,
-        api.list(objects::BUDGETS).await,
+        pods::of_node(client, &order.name).await,
+        evictions::all_budgets(client).await,
     ) {
         // After a timeout, kubectl's own words name no budget. They stay in the step's log.
         let causes = protected(&pods, &budgets);
@@ -136,16 +137,16 @@ fn arguments(order: &DrainNode) -> Vec<String> {
 }
 
 /// Names the pods whose disruption budgets allow no eviction.
-fn protected(pods: &[Pod], budgets: &[Budget]) -> Vec<String> {
+fn protected(pods: &[Pod], budgets: &[PodDisruptionBudget]) -> Vec<String> {
     let mut found = Vec::new();
     for pod in pods {
         for budget in budgets {
-            if budget.metadata.namespace == pod.metadata.namespace
-                && budget.status.disruptions_allowed == 0
-                && covers(budget, &pod.metadata.labels)
+            if budget.namespace_name() == pod.namespace_name()
+                && budget.status().disruptions_allowed == 0
+                && covers(budget, pod.labels())
             {
-                let pod = pod.metadata.qualified_name();
-                let budget = budget.metadata.qualified_name();
+                let pod = pod.qualified_name();
+                let budget = budget.qualified_name();
                 found.push(format!(
                     "pod {pod} is protected by PodDisruptionBudget {budget}"
                 ));

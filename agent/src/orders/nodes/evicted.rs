@@ -3,17 +3,19 @@
 
 use super::cordon;
 use crate::context::Context;
-use crate::kubernetes::api::Api;
 use crate::kubernetes::evictions::{is_daemon, restarter, serves};
-use crate::kubernetes::objects::nodes::{node_path, pods_path};
-use crate::kubernetes::types::{ConfigMap, Metadata, Pod};
+use crate::kubernetes::fields::own_metadata;
+use crate::kubernetes::objects::config_value;
+use crate::kubernetes::objects::in_system;
+use crate::kubernetes::objects::pods;
+use crate::kubernetes::prelude::*;
+use k8s_openapi::api::core::v1::{ConfigMap, Node, Pod};
 use quorate_proto::v1::Problem;
 use serde_json::json;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-const CONFIG_MAPS: &str = "/api/v1/namespaces/kube-system/configmaps";
 const NAME: &str = "quorate-evicted";
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Keeps the order from timing out in the wait.
@@ -22,57 +24,58 @@ const MARGIN_SECONDS: u64 = 30;
 /// The number of ready pods before the drain, by namespace and by the UID of their controller.
 type Ready = BTreeMap<String, BTreeMap<String, usize>>;
 
-fn path() -> String {
-    format!("{CONFIG_MAPS}/{NAME}")
-}
-
-pub async fn pods_in(api: &mut Api, namespace: &str) -> Result<Vec<Pod>, Problem> {
-    api.list(&format!("/api/v1/namespaces/{namespace}/pods"))
-        .await
+/// The pods of a namespace that have one of these controllers.
+pub async fn pods_of<T>(
+    client: &Client,
+    namespace: &str,
+    owners: &BTreeMap<String, T>,
+) -> Result<Vec<Pod>, Problem> {
+    let is_owned = |pod: &Pod| restarter(pod).is_some_and(|it| owners.contains_key(&it.uid));
+    pods::of_namespace(client, namespace, is_owned).await
 }
 
 /// A repeated drain keeps the numbers of the first.
-pub async fn record(api: &mut Api, node: &str) -> Result<(), Problem> {
-    let local: Vec<Pod> = api.list(&pods_path(node)).await?;
-    let owners = local.iter().filter(|pod| serves(pod));
-    let owners = owners.filter_map(|pod| Some((&pod.metadata.namespace, &restarter(pod)?.uid)));
-    let owners = BTreeSet::from_iter(owners);
+pub async fn record(client: &Client, node: &str) -> Result<(), Problem> {
     let mut ready = Ready::new();
-    let mut pods = Vec::new();
-    for (namespace, owner) in owners {
-        if !ready.contains_key(namespace) {
-            pods = pods_in(api, namespace).await?;
+    for pod in pods::of_node(client, node).await? {
+        if let Some(owner) = restarter(&pod).filter(|_| serves(&pod)) {
+            let owners = ready.entry(pod.namespace_name().to_owned()).or_default();
+            owners.insert(owner.uid.clone(), 0);
         }
-        let count = replicas(&pods, owner, node)
-            .filter(|pod| serves(pod))
-            .count();
-        ready
-            .entry(namespace.clone())
-            .or_default()
-            .insert(owner.clone(), count);
     }
-    if !api.exists(&path()).await? {
-        let empty =
-            json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": Metadata::own(NAME)});
-        api.create(CONFIG_MAPS, &empty).await?;
+    for (namespace, owners) in &mut ready {
+        let pods = pods_of(client, namespace, owners).await?;
+        for (owner, count) in owners {
+            *count = replicas(&pods, owner, node)
+                .filter(|pod| serves(pod))
+                .count();
+        }
+    }
+    let maps = in_system::<ConfigMap>(client);
+    if !maps.exists(NAME).await? {
+        let empty = ConfigMap {
+            metadata: own_metadata(NAME),
+            ..ConfigMap::default()
+        };
+        maps.create_if_absent(&empty).await?;
     }
     let patch = json!({"data": {node: json!(ready).to_string()}});
     let add = |map: &ConfigMap| {
-        Ok((map.metadata.is_own() && map.data.get(node).is_none()).then(|| patch.clone()))
+        Ok((map.is_own() && config_value(map, node).is_none()).then(|| patch.clone()))
     };
-    api.update(&path(), add).await.map(drop)
+    maps.update(NAME, add).await.map(drop)
 }
 
 /// Waits for the pods of the nodes that are back in service. A pod that never starts must not stop all maintenance, so it is forgotten in the end.
 /// Returns whether it had to wait.
-pub async fn wait(context: &Context, api: &mut Api, seconds: u32) -> Result<bool, Problem> {
+pub async fn wait(context: &Context, client: &Client, seconds: u32) -> Result<bool, Problem> {
     let seconds =
         u64::from(seconds).min(context.time_left().as_secs().saturating_sub(MARGIN_SECONDS));
     let deadline = Instant::now() + Duration::from_secs(seconds);
     let mut said = String::new();
     loop {
         let is_last = Instant::now() >= deadline;
-        let reason = match first_starting(api, is_last).await {
+        let reason = match first_starting(client, is_last).await {
             Ok(None) => return Ok(!said.is_empty()),
             Ok(Some(pod)) => format!("pod {pod} is not ready"),
             Err(problem) if is_last => return Err(problem),
@@ -93,27 +96,28 @@ pub async fn wait(context: &Context, api: &mut Api, seconds: u32) -> Result<bool
 }
 
 /// Also forgets the nodes that need no more waiting.
-async fn first_starting(api: &mut Api, gives_up: bool) -> Result<Option<String>, Problem> {
-    let map: ConfigMap = api.get_or_empty(&path()).await?;
-    if !map.metadata.is_own() {
+async fn first_starting(client: &Client, gives_up: bool) -> Result<Option<String>, Problem> {
+    let maps = in_system::<ConfigMap>(client);
+    let Some(map) = maps.find(NAME).await?.filter(ConfigMap::is_own) else {
         return Ok(None);
-    }
+    };
     let mut first = None;
-    for (node, text) in &map.data.0 {
-        if cordon::is_temporary(&api.get_or_empty(&node_path(node)).await?) {
+    for (node, text) in &map.data.unwrap_or_default() {
+        let object = Api::<Node>::all(client.clone()).find(node).await?;
+        if object.is_some_and(|it| cordon::is_temporary(&it)) {
             continue;
         }
         for (namespace, owners) in serde_json::from_str::<Ready>(text).unwrap_or_default() {
-            let pods = pods_in(api, &namespace).await?;
+            let pods = pods_of(client, &namespace, &owners).await?;
             let found = owners
                 .iter()
                 .find_map(|(owner, ready)| starting(&pods, owner, node, *ready));
-            first = first.or(found.map(|pod| pod.metadata.qualified_name()));
+            first = first.or(found.map(|pod| pod.qualified_name()));
             if first.is_some() && !gives_up {
                 return Ok(first);
             }
         }
-        api.merge(&path(), &json!({"data": {node: null}})).await?;
+        maps.merge(NAME, &json!({"data": {node: null}})).await?;
     }
     Ok(first)
 }
@@ -129,7 +133,7 @@ fn starting<'a>(pods: &'a [Pod], owner: &str, node: &str, before: usize) -> Opti
 fn replicas<'a>(pods: &'a [Pod], owner: &str, node: &str) -> impl Iterator<Item = &'a Pod> {
     pods.iter().filter(move |pod| {
         restarter(pod).is_some_and(|controller| controller.uid == owner)
-            && (!is_daemon(pod) || pod.spec.node_name == node)
+            && (!is_daemon(pod) || pod.node_name() == node)
     })
 }
 
@@ -137,13 +141,16 @@ fn replicas<'a>(pods: &'a [Pod], owner: &str, node: &str) -> impl Iterator<Item 
 mod tests {
     use super::*;
     use crate::kubernetes::key_users::tests::pod;
+    use crate::kubernetes::objects::nodes::{node_path, pods_path};
     use crate::kubernetes::testing::FakeApi;
     use cordon::{Change, Purpose};
+
+    const PATH: &str = "/api/v1/namespaces/kube-system/configmaps/quorate-evicted";
 
     #[tokio::test]
     async fn the_next_drain_waits_until_a_controller_is_as_ready_as_before() {
         let fake = FakeApi::start().await;
-        let api = &mut Api::new(&fake.paths).unwrap();
+        let api = &fake.kube();
         let set = |names: &[&str]| {
             let pods = Vec::from_iter(names.iter().map(|name| pod(name, "ReplicaSet")));
             fake.put(&pods_path("w1"), json!({"items": pods[..1]}));
@@ -175,21 +182,18 @@ mod tests {
                 waits.then_some("n/web-starting"),
                 "{after:?}"
             );
-            assert_eq!(
-                fake.get(&path())["data"]["w1"].is_string(),
-                waits && !gives_up
-            );
+            assert_eq!(fake.get(PATH)["data"]["w1"].is_string(), waits && !gives_up);
         }
     }
 
     #[tokio::test]
     async fn someone_elses_config_map_stays_as_it_is() {
         let fake = FakeApi::start().await;
-        let api = &mut Api::new(&fake.paths).unwrap();
+        let api = &fake.kube();
         fake.put(&pods_path("w1"), json!({"items": []}));
-        fake.put(&path(), json!({"metadata": {}, "data": {"a": "b"}}));
+        fake.put(PATH, json!({"metadata": {}, "data": {"a": "b"}}));
         record(api, "w1").await.unwrap();
         assert_eq!(first_starting(api, true).await, Ok(None));
-        assert_eq!(fake.get(&path())["data"], json!({"a": "b"}));
+        assert_eq!(fake.get(PATH)["data"], json!({"a": "b"}));
     }
 }

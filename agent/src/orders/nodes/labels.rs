@@ -1,10 +1,12 @@
 //! Computes the patch that gives a Node the labels and taints of the cluster file. It removes only those that quorate has set,
 //! and leaves alone those of a cloud controller manager.
 
-use crate::json::Verbatim;
 use crate::kubernetes::objects::cloud;
 pub use crate::kubernetes::objects::nodes::APPLIED;
-use crate::kubernetes::types::{Node, Taint};
+use crate::kubernetes::objects::nodes::{self, has_taint, is_same_taint};
+use crate::kubernetes::prelude::*;
+use crate::kubernetes::slim::Verbatim;
+use k8s_openapi::api::core::v1::{Node, Taint};
 use quorate_proto::v1::{self, NodeConfig};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -21,7 +23,7 @@ struct Applied {
 }
 
 /// Returns a merge patch that makes `node` match `target`, or `None` if it already does. The patch is bound to the resourceVersion.
-pub fn patch(node: &Node, target: &NodeConfig) -> Option<Value> {
+pub fn patch(node: &Verbatim<Node>, target: &NodeConfig) -> Option<Value> {
     let before = last_applied(node);
     let labels = desired_labels(target);
     let taints = Vec::from_iter(target.taints.iter().map(taint));
@@ -41,7 +43,7 @@ pub fn patch(node: &Node, target: &NodeConfig) -> Option<Value> {
     if let Some(taints) = taint_list {
         patch["spec"] = json!({"taints": taints});
     }
-    Some(node.metadata.unless_changed(patch))
+    Some(node.unless_changed(patch))
 }
 
 /// Whether the Node lacks a label, or a taint that it was never given. Some taints are meant to be removed, as Cilium's is once it runs.
@@ -50,54 +52,48 @@ pub fn are_lacking(node: &Node, target: &NodeConfig) -> bool {
     let mut taints = target.taints.iter().map(taint);
     desired_labels(target)
         .keys()
-        .any(|key| node.metadata.labels.get(key).is_none())
-        || taints.any(|wanted| {
-            !given.contains(&taint_id(&wanted))
-                && !node.spec.taints.iter().any(|other| other.is_same(&wanted))
-        })
+        .any(|key| node.label(key).is_none())
+        || taints.any(|wanted| !given.contains(&taint_id(&wanted)) && !has_taint(node, &wanted))
 }
 
 /// Like [`patch`], but only adds what [`are_lacking`]. A startup taint would evict the pods of a node that has long started.
-pub fn restore(node: &Node, target: &NodeConfig) -> Option<Value> {
+pub fn restore(node: &Verbatim<Node>, target: &NodeConfig) -> Option<Value> {
     let mut applied = last_applied(node);
     let mut labels = desired_labels(target);
     applied.labels.extend(labels.keys().cloned());
-    labels.retain(|key, _| node.metadata.labels.get(key).is_none());
-    let mut taints = node.spec.taints.clone();
+    labels.retain(|key, _| node.label(key).is_none());
+    let mut taints = nodes::taints(node);
     for wanted in target.taints.iter().map(taint) {
         if applied.taints.insert(taint_id(&wanted))
             && !wanted.key.ends_with("not-ready")
-            && !taints.iter().any(|other| other.is_same(&wanted))
+            && !taints.iter().any(|other| is_same_taint(other, &wanted))
         {
             taints.push(wanted);
         }
     }
     let patch = json!({"metadata": {"labels": labels, "annotations": {APPLIED: json!(applied).to_string()}}, "spec": {"taints": taints}});
-    (!labels.is_empty() || applied != last_applied(node))
-        .then(|| node.metadata.unless_changed(patch))
+    (!labels.is_empty() || applied != last_applied(node)).then(|| node.unless_changed(patch))
 }
 
 /// The zone and provider ID of a Node, and the labels and taints that quorate has given it.
 pub fn read(node: &Node) -> NodeConfig {
     let ours = last_applied(node);
-    let labels = &node.metadata.labels;
+
     let keys = ours.labels.iter().filter(|it| *it != ZONE);
-    let taints = node
-        .spec
-        .taints
+    let taints = items(&node.spec().taints)
         .iter()
         .filter(|it| ours.taints.contains(&taint_id(it)));
     let taints = taints.map(|it| v1::Taint {
         key: it.key.clone(),
-        value: it.value.clone(),
+        value: text(&it.value).to_owned(),
         effect: it.effect.clone(),
     });
     NodeConfig {
-        name: node.metadata.name.clone(),
-        zone: labels.text(ZONE).to_owned(),
-        provider_id: node.spec.provider_id.clone(),
+        name: node.name_any(),
+        zone: node.label(ZONE).unwrap_or_default().to_owned(),
+        provider_id: text(&node.spec().provider_id).to_owned(),
         labels: keys
-            .filter_map(|it| Some((it.clone(), labels.get(it)?.to_owned())))
+            .filter_map(|it| Some((it.clone(), node.label(it)?.to_owned())))
             .collect(),
         taints: taints.collect(),
         ..NodeConfig::default()
@@ -105,7 +101,7 @@ pub fn read(node: &Node) -> NodeConfig {
 }
 
 fn last_applied(node: &Node) -> Applied {
-    serde_json::from_str(node.metadata.annotations.text(APPLIED)).unwrap_or_default()
+    serde_json::from_str(node.annotation(APPLIED).unwrap_or_default()).unwrap_or_default()
 }
 
 fn desired_labels(target: &NodeConfig) -> BTreeMap<String, String> {
@@ -121,15 +117,15 @@ fn label_changes(
     before: &Applied,
     wanted: &BTreeMap<String, String>,
 ) -> Map<String, Value> {
-    let present = &node.metadata.labels;
+    let present = node.labels();
     let gone = before
         .labels
         .iter()
-        .filter(|name| !wanted.contains_key(*name) && present.get(name).is_some())
+        .filter(|name| !wanted.contains_key(*name) && present.contains_key(*name))
         .map(|name| (name.clone(), Value::Null));
     let set = wanted
         .iter()
-        .filter(|(name, value)| present.get(name) != Some(value))
+        .filter(|(name, value)| present.get(*name) != Some(*value))
         .map(|(name, value)| (name.clone(), json!(value)));
     gone.chain(set)
         .filter(|(name, _)| !cloud::owns_label(node, name))
@@ -138,30 +134,32 @@ fn label_changes(
 
 /// Returns the whole list, because a merge patch replaces it, or `None` if it is unchanged.
 fn taint_list(
-    node: &Node,
+    node: &Verbatim<Node>,
     before: &Applied,
     wanted: &[Verbatim<Taint>],
 ) -> Option<Vec<Verbatim<Taint>>> {
-    let mut list = node.spec.taints.clone();
+    let mut list = nodes::taints(node);
     list.retain(|it| {
-        !before.taints.contains(&taint_id(it)) || wanted.iter().any(|other| other.is_same(it))
+        !before.taints.contains(&taint_id(it))
+            || wanted.iter().any(|other| is_same_taint(other, it))
     });
     for taint in wanted {
-        match list.iter_mut().find(|other| other.is_same(taint)) {
-            Some(other) if other.value == taint.value => {}
+        match list.iter_mut().find(|other| is_same_taint(other, taint)) {
+            Some(other) if text(&other.value) == text(&taint.value) => {}
             Some(other) => *other = taint.clone(),
             None => list.push(taint.clone()),
         }
     }
-    (list != node.spec.taints).then_some(list)
+    (list != nodes::taints(node)).then_some(list)
 }
 
 fn taint(taint: &v1::Taint) -> Verbatim<Taint> {
-    let mut value = json!({"key": taint.key, "effect": taint.effect});
-    if !taint.value.is_empty() {
-        value["value"] = json!(taint.value);
-    }
-    value.into()
+    Verbatim::of(Taint {
+        key: taint.key.clone(),
+        value: Some(taint.value.clone()).filter(|it| !it.is_empty()),
+        effect: taint.effect.clone(),
+        time_added: None,
+    })
 }
 
 fn taint_id(taint: &Taint) -> String {

@@ -3,10 +3,10 @@
 use super::labels;
 use crate::context::{Context, Done, Outcome, malformed};
 use crate::kubeadm::ownership;
-use crate::kubernetes::api::Api;
 use crate::kubernetes::objects::nodes;
-use crate::kubernetes::types::Node;
+use crate::kubernetes::prelude::*;
 use crate::state::markers;
+use k8s_openapi::api::core::v1::Node;
 use quorate_proto::v1::{Code, ConfigureNode, DeleteNode, NodeConfig, Problem};
 use serde_json::{Value, json};
 
@@ -14,10 +14,9 @@ pub async fn configure(context: &Context, action: &ConfigureNode) -> Done {
     ownership::require(context)?;
     let target = action.target.as_ref();
     let target = target.ok_or_else(|| malformed("the order has no node to configure"))?;
-    let path = nodes::node_path(&target.name);
-    let mut api = Api::new(&context.paths)?;
-    if !api
-        .update(&path, |node| Ok(labels::patch(node, target)))
+    let nodes = nodes::api(&client::admin(&context.paths)?);
+    if !nodes
+        .update(&target.name, |node| Ok(labels::patch(node, target)))
         .await?
     {
         return Err(
@@ -26,7 +25,8 @@ pub async fn configure(context: &Context, action: &ConfigureNode) -> Done {
         );
     }
     if !target.provider_id.is_empty() {
-        api.update(&path, |node| provider_id_patch(node, target))
+        nodes
+            .update(&target.name, |node| provider_id_patch(node, target))
             .await?;
     }
     markers::update(&context.paths, |markers| {
@@ -44,7 +44,7 @@ pub async fn configure(context: &Context, action: &ConfigureNode) -> Done {
 fn provider_id_patch(node: &Node, target: &NodeConfig) -> Result<Option<Value>, Problem> {
     let name = &target.name;
     let wanted = &target.provider_id;
-    match node.spec.provider_id.as_str() {
+    match text(&node.spec().provider_id) {
         "" => Ok(Some(json!({"spec": {"providerID": wanted}}))),
         present if present == wanted => Ok(None),
         present => {
@@ -58,29 +58,34 @@ fn provider_id_patch(node: &Node, target: &NodeConfig) -> Result<Option<Value>, 
 }
 
 /// Deletes a Node that no kubelet has written to. The preconditions protect a kubelet that registers in the meantime.
-async fn delete_unwritten(api: &mut Api, path: &str) -> Result<bool, Problem> {
-    let Some(node) = api.get::<Node>(path).await? else {
+async fn delete_unwritten(nodes: &Api<Node>, name: &str) -> Result<bool, Problem> {
+    let Some(node) = nodes.find(name).await? else {
         return Ok(false);
     };
-    if !node.status.node_info.kubelet_version.is_empty() {
+    if !nodes::kubelet_version(&node).is_empty() {
         return Err(
             Problem::new(Code::NodeWritten, "a kubelet has registered this Node")
-                .at(path)
+                .at(nodes.path(name))
                 .because("a machine has joined under this name")
                 .next("run `quorate status` to see the node and the next steps"),
         );
     }
-    let options = json!({"preconditions": {"uid": node.metadata.uid, "resourceVersion": node.metadata.resource_version}});
-    api.delete_with_options(path, &options).await
+    // The name is the answer's, so an answer that is no Node deletes nothing.
+    nodes
+        .delete_if_present(node.name(), &node.if_unchanged())
+        .await
 }
 
 pub async fn delete(context: &Context, action: &DeleteNode) -> Done {
     ownership::require(context)?;
-    let mut api = Api::new(&context.paths)?;
-    let path = nodes::node_path(&action.name);
+    let nodes = Api::<Node>::all(client::admin(&context.paths)?);
     let deleted = match action.unwritten_only {
-        true => delete_unwritten(&mut api, &path).await?,
-        false => api.delete(&path).await?,
+        true => delete_unwritten(&nodes, &action.name).await?,
+        false => {
+            nodes
+                .delete_if_present(&action.name, &DeleteParams::default())
+                .await?
+        }
     };
     if !deleted {
         context.say(format!("node {} is already deleted", action.name));

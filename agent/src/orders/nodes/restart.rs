@@ -8,11 +8,11 @@ use super::cordon::{self, Change, Purpose};
 use super::evicted;
 use crate::context::{Context, Done, Outcome};
 use crate::kubeadm::ownership;
-use crate::kubernetes::api::Api;
 use crate::kubernetes::evictions::{is_daemon, restarter, serves};
 use crate::kubernetes::key_users::{self, Spare, is_old};
-use crate::kubernetes::objects::nodes::pods_path;
-use crate::kubernetes::types::{ConditionStatus, ConditionType, Pod};
+use crate::kubernetes::objects::pods;
+use crate::kubernetes::prelude::*;
+use k8s_openapi::api::core::v1::Pod;
 use quorate_proto::v1::{Code, DrainNode, Problem, RestartPods};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -42,15 +42,15 @@ enum Next<'a> {
 
 pub async fn run(context: &Context, order: &RestartPods) -> Done {
     ownership::require(context)?;
-    let mut api = Api::new(&context.paths)?;
-    let pods: Vec<Pod> = api.list(&pods_path(&order.node)).await?;
+    let client = &client::admin(&context.paths)?;
+    let pods = pods::of_node(client, &order.node).await?;
     let spare = match order.keep_mounts {
         true => Spare::All,
         false => Spare::Unmanaged,
     };
     let users = key_users::of_node(&pods, order.before_unix, spare);
     for plugin in &users.kept_plugins {
-        let name = plugin.metadata.qualified_name();
+        let name = plugin.qualified_name();
         context.warn(format!("pod {name} is not restarted, because it may serve the volume of a running pod; to give it the new keys, stop the pods with volumes on its node, then delete it"));
     }
     let restart = Restart {
@@ -59,19 +59,19 @@ pub async fn run(context: &Context, order: &RestartPods) -> Done {
         deadline: Instant::now() + context.time_left().saturating_sub(MARGIN),
         drains: false,
     };
-    let daemons = restart.all(context, &mut api, &users.daemons).await;
-    cordon::apply(&mut api, &order.node, Change::Undo(Purpose::Temporary)).await?;
+    let daemons = restart.all(context, client, &users.daemons).await;
+    cordon::apply(client, &order.node, Change::Undo(Purpose::Temporary)).await?;
     daemons?;
-    if let Err(problem) = evicted::wait(context, &mut api, order.ready_seconds).await {
+    if let Err(problem) = evicted::wait(context, client, order.ready_seconds).await {
         context.warn(format!("cannot wait for the evicted pods: {problem}"));
     }
-    restart.all(context, &mut api, &users.workloads).await?;
+    restart.all(context, client, &users.workloads).await?;
     Ok(Outcome::done())
 }
 
 /// Moves the pods off a cordoned node.
-pub async fn drain(context: &Context, api: &mut Api, order: &DrainNode) -> Result<(), Problem> {
-    let pods: Vec<Pod> = api.list(&pods_path(&order.name)).await?;
+pub async fn drain(context: &Context, client: &Client, order: &DrainNode) -> Result<(), Problem> {
+    let pods = pods::of_node(client, &order.name).await?;
     let mut workloads = key_users::of_node(&pods, order.before_unix, Spare::Immovable).workloads;
     workloads.retain(|pod| !is_daemon(pod));
     let restart = Restart {
@@ -80,7 +80,7 @@ pub async fn drain(context: &Context, api: &mut Api, order: &DrainNode) -> Resul
         deadline: Instant::now() + Duration::from_secs(order.within_seconds.into()),
         drains: true,
     };
-    restart.all(context, api, &workloads).await
+    restart.all(context, client, &workloads).await
 }
 
 struct Restart<'a> {
@@ -91,18 +91,18 @@ struct Restart<'a> {
 }
 
 impl Restart<'_> {
-    async fn all(&self, context: &Context, api: &mut Api, pods: &[&Pod]) -> Result<(), Problem> {
+    async fn all(&self, context: &Context, client: &Client, pods: &[&Pod]) -> Result<(), Problem> {
         let mut groups = BTreeMap::<String, Group>::new();
         for pod in pods {
             if let Some(owner) = restarter(pod) {
                 let group = groups.entry(owner.uid.clone()).or_default();
-                group.namespace.clone_from(&pod.metadata.namespace);
-                group.old.insert(pod.metadata.uid.clone());
+                group.namespace = pod.namespace_name().to_owned();
+                group.old.insert(pod.uid_str().to_owned());
                 group.drains = self.drains;
             }
         }
         loop {
-            let waits = round(context, api, &mut groups, self.before).await?;
+            let waits = round(context, client, &mut groups, self.before).await?;
             if waits.is_empty() {
                 return Ok(());
             }
@@ -120,13 +120,13 @@ impl Restart<'_> {
 /// Takes each group one step further. Returns what the unfinished ones wait for.
 async fn round(
     context: &Context,
-    api: &mut Api,
+    client: &Client,
     groups: &mut BTreeMap<String, Group>,
     before: i64,
 ) -> Result<Vec<String>, Problem> {
     let mut pods: Vec<Pod> = Vec::new();
     for namespace in BTreeSet::from_iter(groups.values().map(|it| &it.namespace)) {
-        pods.extend(evicted::pods_in(api, namespace).await?);
+        pods.extend(evicted::pods_of(client, namespace, groups).await?);
     }
     let mut waits = BTreeMap::new();
     for (owner, group) in groups.iter_mut() {
@@ -137,13 +137,13 @@ async fn round(
         let wait = match next(group, &own, before) {
             Next::Done => continue,
             Next::Wait(reason) => reason,
-            Next::Evict(pod) => match api.evict(&pod.metadata).await {
+            Next::Evict(pod) => match pods::evict(client, pod).await {
                 Ok(_) => {
-                    context.say(format!("evicted pod {}", pod.metadata.qualified_name()));
+                    context.say(format!("evicted pod {}", pod.qualified_name()));
                     group.ready = serving(&own);
-                    format!("pod {} is stopping", pod.metadata.qualified_name())
+                    format!("pod {} is stopping", pod.qualified_name())
                 }
-                Err(problem) => format!("pod {}: {}", pod.metadata.qualified_name(), problem.what),
+                Err(problem) => format!("pod {}: {}", pod.qualified_name(), problem.what),
             },
         };
         waits.insert(owner.clone(), wait);
@@ -153,13 +153,9 @@ async fn round(
 }
 
 fn next<'a>(group: &Group, pods: &[&'a Pod], before: i64) -> Next<'a> {
-    let wait =
-        |pod: &Pod, what| Next::Wait(format!("pod {} {what}", pod.metadata.qualified_name()));
-    let old = Vec::from_iter(
-        pods.iter()
-            .filter(|it| group.old.contains(&it.metadata.uid)),
-    );
-    if let Some(pod) = old.iter().find(|it| it.metadata.is_terminating()) {
+    let wait = |pod: &Pod, what| Next::Wait(format!("pod {} {what}", pod.qualified_name()));
+    let old = Vec::from_iter(pods.iter().filter(|it| group.old.contains(it.uid_str())));
+    if let Some(pod) = old.iter().find(|it| it.is_terminating()) {
         return wait(pod, "is stopping");
     }
     if let Some(pod) = old.iter().find(|it| !it.is_ready()) {
@@ -168,7 +164,7 @@ fn next<'a>(group: &Group, pods: &[&'a Pod], before: i64) -> Next<'a> {
     // This includes the successors that an earlier order has left.
     let starting = pods
         .iter()
-        .find(|it| !is_old(it, before) && !it.is_ready() && !it.metadata.is_terminating());
+        .find(|it| !is_old(it, before) && !it.is_ready() && !it.is_terminating());
     // If no other node takes a successor, the remaining replicas keep serving until this one is uncordoned.
     if group.drains && (old.is_empty() || starting.is_some_and(|pod| is_unschedulable(pod))) {
         return Next::Done;
@@ -194,17 +190,18 @@ fn next<'a>(group: &Group, pods: &[&'a Pod], before: i64) -> Next<'a> {
 /// The UIDs of the pods that serve.
 fn serving(pods: &[&Pod]) -> BTreeSet<String> {
     let pods = pods.iter().filter(|pod| serves(pod));
-    pods.map(|pod| pod.metadata.uid.clone()).collect()
+    pods.map(|pod| pod.uid_str().to_owned()).collect()
 }
 
 fn is_unschedulable(pod: &Pod) -> bool {
-    let scheduled = pod.status.conditions.get(ConditionType::PodScheduled);
-    scheduled.is_some_and(|condition| condition.status == ConditionStatus::False)
+    let scheduled = pod.condition("PodScheduled");
+    scheduled.is_some_and(|condition| condition.status == "False")
 }
 
 #[cfg(test)]
 pub mod tests {
     use super::*;
+    use crate::kubernetes::testing;
     use crate::testing::fixtures::strings;
     use serde_json::json;
 
@@ -215,7 +212,7 @@ pub mod tests {
             "1970-01-01T00:00:09Z"
         };
         let status = if ready { "True" } else { "False" };
-        Pod::from(json!({
+        testing::object::<Pod>(json!({
             "metadata": {"namespace": "n", "name": name, "uid": name, "creationTimestamp": created},
             "status": {"conditions": [{"type": "Ready", "status": status}]},
         }))
@@ -227,7 +224,7 @@ pub mod tests {
         let starting = pod("new", false);
         let mut pending = pod("new", false);
         pending.status =
-            json!({"conditions": [{"type": "PodScheduled", "status": "False"}]}).into();
+            testing::object(json!({"conditions": [{"type": "PodScheduled", "status": "False"}]}));
         let group = Group {
             old: ["old".to_owned()].into(),
             drains: true,
@@ -251,7 +248,7 @@ pub mod tests {
                 ..Group::default()
             };
             match next(&group, pods, 5) {
-                Next::Evict(pod) => pod.metadata.name.clone(),
+                Next::Evict(pod) => pod.name_any(),
                 Next::Wait(_) => "wait".to_owned(),
                 Next::Done => "done".to_owned(),
             }

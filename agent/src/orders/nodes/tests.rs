@@ -62,6 +62,18 @@ async fn unwritten_only_keeps_a_node_that_a_kubelet_registered() {
     }
 }
 
+#[tokio::test]
+async fn unwritten_only_keeps_a_node_that_cannot_be_read() {
+    let api = api_in_cluster().await;
+    let path = nodes::node_path(NODE);
+    api.put(&path, json!({"metadata": {}}));
+    for answer in ["<html>", "{}", r#"{"status": {"nodeInfo": "v1.33.13"}}"#] {
+        api.reply(&path, 200, answer);
+        assert!(delete(&api, true).await.is_err(), "{answer}");
+        assert!(!api.get(&path).is_null(), "{answer}");
+    }
+}
+
 /// The node never registered, or an earlier delivery succeeded but its result was lost.
 #[tokio::test]
 async fn a_missing_node_counts_as_drained() {

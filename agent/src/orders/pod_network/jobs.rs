@@ -1,7 +1,10 @@
 //! The objects of a trial. Each pod belongs to a Job, so that a drain may evict it, and Kubernetes deletes it if quorate never does.
 
 use crate::context::{Context, Done, Outcome};
-use crate::kubernetes::api::{Api, percent_encode};
+use crate::kubernetes::calls::{CONFLICT, NOT_FOUND};
+use crate::kubernetes::prelude::*;
+use k8s_openapi::api::batch::v1::Job;
+use k8s_openapi::api::core::v1::Pod;
 use quorate_proto::v1::EndTrial;
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -17,16 +20,16 @@ const FINISHED_SECONDS: u32 = 30;
 /// The Job controller takes about a second to release a deleted pod.
 const END_POLLS: usize = 12;
 
-pub fn jobs_in(namespace: &str) -> String {
-    format!("/apis/batch/v1/namespaces/{namespace}/jobs")
+pub fn jobs_in(client: &Client, namespace: &str) -> Api<Job> {
+    Api::namespaced(client.clone(), namespace)
 }
 
-pub fn pods_in(namespace: &str) -> String {
-    format!("/api/v1/namespaces/{namespace}/pods")
+pub fn pods_in(client: &Client, namespace: &str) -> Api<Pod> {
+    Api::namespaced(client.clone(), namespace)
 }
 
-pub fn of_trial(list: &str, id: &str) -> String {
-    format!("{list}?labelSelector={LABEL}={}", percent_encode(id))
+pub fn of_trial(id: &str) -> ListParams {
+    ListParams::default().labels(&format!("{LABEL}={id}"))
 }
 
 /// The pod meets the level `restricted`. It requests nothing, so that it fits on a busy node.
@@ -64,17 +67,22 @@ pub fn job(id: &str, name: &str, node: &str, image: &str) -> Value {
 }
 
 pub async fn end(context: &Context, order: &EndTrial) -> Done {
-    let mut api = Api::new(&context.paths)?;
+    let client = &client::admin(&context.paths)?;
     // By default, a deleted Job orphans its pods.
-    let options =
-        json!({"apiVersion": "v1", "kind": "DeleteOptions", "propagationPolicy": "Background"});
+    let params = DeleteParams::background();
+    let own = of_trial(&order.id);
     for namespace in NAMESPACES {
-        let pods = of_trial(&pods_in(namespace), &order.id);
-        for list in [&of_trial(&jobs_in(namespace), &order.id), &pods] {
-            api.delete_with_options(list, &options).await?;
-        }
+        let (jobs, pods) = (jobs_in(client, namespace), pods_in(client, namespace));
+        client::unless(
+            &[NOT_FOUND, CONFLICT],
+            jobs.delete_collection(&params, &own).await,
+        )?;
+        client::unless(
+            &[NOT_FOUND, CONFLICT],
+            pods.delete_collection(&params, &own).await,
+        )?;
         for _ in 0..END_POLLS {
-            if api.list::<Value>(&pods).await?.is_empty() {
+            if pods.list_all(&own).await?.is_empty() {
                 break;
             }
             tokio::time::sleep(POLL).await;

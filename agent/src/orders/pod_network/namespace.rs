@@ -1,8 +1,9 @@
 //! Puts the trial's pod through admission, and chooses a namespace in which it takes no quota and meets no network policy.
 
 use super::jobs::{NAMESPACES, jobs_in, pods_in};
-use crate::kubernetes::api::{Api, cached};
-use crate::kubernetes::types::{ApiGroups, Object, Pod};
+use crate::kubernetes::prelude::*;
+use k8s_openapi::api::core::v1::{Pod, ResourceQuota};
+use kube::api::{ApiResource, DynamicObject, GroupVersionKind};
 use quorate_proto::check::{fatal, inconclusive, ok, untried};
 use quorate_proto::v1::{CheckName, Code, Finding, Problem};
 use serde_json::{Value, json};
@@ -54,14 +55,14 @@ pub struct Place {
 }
 
 /// A policy that refuses this pod may admit the user's, so only an admission that cannot decide is a fault.
-pub async fn choose(api: &mut Api, job: &Value) -> Result<(Finding, Option<Place>), Problem> {
-    let restricted = restricted_namespaces(api).await?;
+pub async fn choose(client: &Client, job: &Value) -> Result<(Finding, Option<Place>), Problem> {
+    let restricted = restricted_namespaces(client).await?;
     let mut places = Vec::new();
     let mut obstacles = Vec::new();
     let mut admits_users = false;
     for namespace in NAMESPACES {
-        let pod = match admit(api, namespace, job).await {
-            Ok(Ok(pod)) => pod.spec,
+        let pod = match admit(client, namespace, job).await {
+            Ok(Ok(pod)) => pod.spec.unwrap_or_default(),
             Ok(Err(refusal)) => {
                 obstacles.push(format!("in {namespace}, {refusal}"));
                 continue;
@@ -76,10 +77,10 @@ pub async fn choose(api: &mut Api, job: &Value) -> Result<(Finding, Option<Place
         };
         // Most policies exempt kube-system.
         admits_users |= namespace != "kube-system";
-        let quotas = cached(&format!("/api/v1/namespaces/{namespace}/resourcequotas"));
-        if !api.list::<Object>(&quotas).await?.is_empty() {
+        let quotas = Api::<Slim<ResourceQuota>>::namespaced(client.clone(), namespace);
+        if !quotas.list_cached(&everything()).await?.is_empty() {
             obstacles.push(format!("{namespace} has a ResourceQuota"));
-        } else if pod.containers.len() + pod.init_containers.len() > 1
+        } else if pod.containers.len() + items(&pod.init_containers).len() > 1
             || pod.runtime_class_name.is_some()
         {
             obstacles.push(format!("{namespace} adds a sidecar or a RuntimeClass"));
@@ -87,7 +88,7 @@ pub async fn choose(api: &mut Api, job: &Value) -> Result<(Finding, Option<Place
             let is_restricted = restricted.contains(namespace) || restricted.contains(EVERYWHERE);
             places.push(Place {
                 namespace,
-                priority: pod.priority,
+                priority: pod.priority.unwrap_or_default(),
                 is_restricted,
             });
             if !is_restricted {
@@ -109,7 +110,7 @@ pub async fn choose(api: &mut Api, job: &Value) -> Result<(Finding, Option<Place
 
 /// The pod as admission would change it, or the refusal of the pod or its Job.
 async fn admit(
-    api: &mut Api,
+    client: &Client,
     namespace: &str,
     job: &Value,
 ) -> Result<Result<Pod, String>, Problem> {
@@ -118,26 +119,32 @@ async fn admit(
     for object in [&mut job, &mut pod] {
         object["metadata"]["name"] = json!(format!("quorate-check-{:x}", rand::random::<u64>()));
     }
-    let pod = api
-        .try_create(&(pods_in(namespace) + "?dryRun=All"), &pod)
+    let dry_run = PostParams {
+        dry_run: true,
+        ..PostParams::default()
+    };
+    let pod = pods_in(client, namespace)
+        .try_create(&dry_run, &pod)
         .await?;
-    let job = api
-        .try_create(&(jobs_in(namespace) + "?dryRun=All"), &job)
+    let job = jobs_in(client, namespace)
+        .try_create(&dry_run, &job)
         .await?;
-    Ok(pod.and_then(|pod| job.map(|_| Pod::from(pod))))
+    Ok(pod.and_then(|pod| job.and(pod.ok_or_else(|| "the pod's name is taken".to_owned()))))
 }
 
-async fn restricted_namespaces(api: &mut Api) -> Result<BTreeSet<String>, Problem> {
-    let discovery: ApiGroups = api.get_or_empty("/apis").await?;
+async fn restricted_namespaces(client: &Client) -> Result<BTreeSet<String>, Problem> {
+    let discovery = client.list_api_groups().await.map_err(client::problem)?;
     let mut restricted = BTreeSet::new();
     for group in discovery.groups {
         let known = POLICIES.iter().filter(|it| group.name == it.0);
         for resource in known.flat_map(|it| it.1) {
             for version in &group.versions {
-                let path = format!("/apis/{}/{resource}", version.group_version);
-                match api.list::<Object>(&cached(&path)).await {
-                    Ok(policies) => {
-                        restricted.extend(policies.into_iter().map(|it| it.metadata.namespace))
+                let kind = GroupVersionKind::gvk(&group.name, &version.version, "");
+                let resource = ApiResource::from_gvk_with_plural(&kind, resource);
+                let policies = Api::<Slim<DynamicObject>>::all_with(client.clone(), &resource);
+                match policies.list_if_served(&everything()).await {
+                    Ok(all) => {
+                        restricted.extend(all.iter().map(|it| it.namespace_name().to_owned()))
                     }
                     // An aggregated API may be down, and its policies still apply.
                     Err(_) => restricted.extend([EVERYWHERE.to_owned()]),

@@ -4,12 +4,13 @@ use super::jobs::{self, POLL, jobs_in, of_trial, pods_in};
 use super::namespace;
 use crate::containerd::host_config;
 use crate::context::{Context, Done, Outcome};
-use crate::json::lenient_structs;
-use crate::kubernetes::api::{Api, cached};
+use crate::kubernetes::calls::NOT_FOUND;
 use crate::kubernetes::inventory::KUBELET_CLIENT;
-use crate::kubernetes::objects::nodes::NODES;
-use crate::kubernetes::types::{ConditionStatus, ConditionType, Metadata, Node, Pod};
+use crate::kubernetes::objects::pods::{self, BriefPod, BriefSpec};
+use crate::kubernetes::prelude::*;
 use jiff::Timestamp;
+use k8s_openapi::api::core::v1::{Event, Node, Pod};
+use kube::api::LogParams;
 use quorate_proto::check::{fatal, inconclusive, ok, untried};
 use quorate_proto::v1::{
     CheckName, Code, Finding, NetworkNode, OrderResult, Problem, Reason, Severity, StartTrial,
@@ -35,15 +36,8 @@ const EVENTS_INTERVAL: Duration = Duration::from_secs(1);
 const NEW_NODE_SECONDS: i64 = 30;
 const DELETED: &str = "its trial pod was deleted, as by a drain";
 
-lenient_structs! {
-    struct Warning { involved_object: Metadata, reason: String, message: String }
-    /// The little that is needed of each of the cluster's pods.
-    struct Tenant { spec: TenantSpec }
-    struct TenantSpec { node_name: String, priority: i32 }
-}
-
-pub const TENANTS: &str =
-    "/api/v1/pods?fieldSelector=status.phase!%3DSucceeded,status.phase!%3DFailed";
+/// Selects the pods that take a place on their node.
+const TENANTS: &str = "status.phase!=Succeeded,status.phase!=Failed";
 
 struct Trial<'a> {
     node: &'a str,
@@ -54,9 +48,15 @@ struct Trial<'a> {
 }
 
 pub async fn run(context: &Context, order: &StartTrial) -> Done {
-    let mut api = Api::new(&context.paths)?.with_timeout(CALL_TIMEOUT);
-    let nodes: Vec<Node> = api.list(&cached(NODES)).await?;
-    let tenants: Vec<Tenant> = api.skim(TENANTS).await?;
+    let client = &client::connect(client::admin_target(&context.paths)?, CALL_TIMEOUT)?;
+    let nodes = Api::<Node>::all(client.clone())
+        .list_cached(&everything())
+        .await?;
+    let (pods, unfinished) = (
+        Api::<BriefPod>::all(client.clone()),
+        ListParams::default().fields(TENANTS),
+    );
+    let tenants = pods.list_map(&unfinished, |pod| Some(pod.spec)).await?;
     let own_image = host_config::current(&context.paths).sandbox_image();
     let any_image = || nodes.iter().find_map(|node| node.sandbox_image(None));
     let usual_image = own_image.as_deref().or_else(any_image);
@@ -64,10 +64,10 @@ pub async fn run(context: &Context, order: &StartTrial) -> Done {
     let mut trials = Vec::new();
     let result = &mut outcome.result;
     for (at, node) in order.nodes.iter().enumerate() {
-        let object = nodes.iter().find(|object| object.metadata.name == *node);
+        let object = nodes.iter().find(|object| object.name() == node);
         let ready_since =
-            object.and_then(|object| object.status.conditions.ready()?.last_transition_time);
-        let used = tenants.iter().filter(|pod| pod.spec.node_name == *node);
+            object.and_then(|object| object.condition("Ready")?.last_transition_time.timestamp());
+        let used = tenants.iter().filter(|pod| pod.node_name == *node);
         match image_for(object, used.count(), usual_image) {
             Ok(image) => {
                 let name = format!("quorate-check-{}-{at}", order.id);
@@ -88,7 +88,7 @@ pub async fn run(context: &Context, order: &StartTrial) -> Done {
     let Some(first) = trials.first() else {
         return Ok(outcome);
     };
-    let (admission, place) = namespace::choose(&mut api, &first.job).await?;
+    let (admission, place) = namespace::choose(client, &first.job).await?;
     result.findings.push(admission);
     let Some(place) = place else {
         return Ok(outcome);
@@ -97,11 +97,12 @@ pub async fn run(context: &Context, order: &StartTrial) -> Done {
     for trial in &mut trials {
         // A pod cannot renounce preemption without a PriorityClass. Where it could have a victim, it bypasses the scheduler.
         let is_victim =
-            |pod: &Tenant| pod.spec.node_name == trial.node && pod.spec.priority < place.priority;
+            |pod: &BriefSpec| pod.node_name == trial.node && pod.priority < place.priority;
         if tenants.iter().any(is_victim) {
             trial.job["spec"]["template"]["spec"]["nodeName"] = json!(trial.node);
         }
-        let finding = match api.try_create(&jobs_in(place.namespace), &trial.job).await {
+        let jobs = jobs_in(client, place.namespace);
+        let finding = match jobs.try_create(&PostParams::default(), &trial.job).await {
             Ok(Ok(_)) => continue,
             Ok(Err(refusal)) => untried(START, "", refusal),
             Err(error) if error.code == Code::ApiRefused => {
@@ -118,15 +119,7 @@ pub async fn run(context: &Context, order: &StartTrial) -> Done {
     result
         .findings
         .push(ok(CheckName::Writes, "a new Job was stored"));
-    watch(
-        context,
-        &mut api,
-        &order.id,
-        place.namespace,
-        trials,
-        result,
-    )
-    .await?;
+    watch(context, client, &order.id, place.namespace, trials, result).await?;
     Ok(outcome)
 }
 
@@ -139,8 +132,9 @@ fn image_for<'a>(
     let node = node
         .filter(|node| node.is_ready())
         .ok_or("its Node is missing or not Ready")?;
-    let places = node.status.allocatable.text("pods").parse::<usize>();
-    if places.is_ok_and(|places| used + FREE_PLACES > places) {
+    let allocatable = node.status().allocatable.as_ref();
+    let places = allocatable.and_then(|it| it.get("pods")?.0.parse::<usize>().ok());
+    if places.is_some_and(|places| used + FREE_PLACES > places) {
         return Err("the node has no room to spare under the kubelet's maxPods");
     }
     node.sandbox_image(usual)
@@ -149,7 +143,7 @@ fn image_for<'a>(
 
 async fn watch(
     context: &Context,
-    api: &mut Api,
+    client: &Client,
     id: &str,
     namespace: &str,
     mut trials: Vec<Trial<'_>>,
@@ -157,25 +151,26 @@ async fn watch(
 ) -> Result<(), Problem> {
     let limit = trials.iter().fold(START_TIMEOUT, |sum, _| sum + PER_NODE);
     let deadline = Instant::now() + limit.min(context.time_left().saturating_sub(2 * LOG_TIMEOUT));
-    let events = format!("/api/v1/namespaces/{namespace}/events?fieldSelector=type%3DWarning");
-    let mut warnings = Vec::<Warning>::new();
+    let events = Api::<Event>::namespaced(client.clone(), namespace);
+    let only_warnings = ListParams::default().fields("type=Warning");
+    let mut warnings = Vec::new();
     let mut listed = Instant::now();
     let mut logs = JoinSet::new();
     while !trials.is_empty() {
         sleep(POLL).await;
         let is_late = Instant::now() >= deadline;
-        let pods: Vec<Pod> = api.list(&of_trial(&pods_in(namespace), id)).await?;
+        let pods = pods_in(client, namespace).list_all(&of_trial(id)).await?;
         if is_late || listed.elapsed() >= EVENTS_INTERVAL {
-            (warnings, listed) = (api.list(&events).await?, Instant::now());
+            (warnings, listed) = (events.list_all(&only_warnings).await?, Instant::now());
         }
         for mut trial in std::mem::take(&mut trials) {
             let prefix = format!("{}-", trial.name);
-            let is_own =
-                |object: &Metadata| object.name == trial.name || object.name.starts_with(&prefix);
-            let pod = pods.iter().find(|pod| is_own(&pod.metadata));
+            let is_own = |name: &str| name == trial.name || name.starts_with(&prefix);
+            let pod = pods.iter().find(|pod| is_own(pod.name()));
             // A host with more than three name servers gives every pod this harmless warning.
             let warning = warnings.iter().rfind(|event| {
-                is_own(&event.involved_object) && event.reason != "DNSConfigForming"
+                is_own(text(&event.involved_object.name))
+                    && text(&event.reason) != "DNSConfigForming"
             });
             trial.had_pod |= pod.is_some();
             let Some(finding) = verdict(&trial, pod, warning, is_late) else {
@@ -183,19 +178,21 @@ async fn watch(
                 continue;
             };
             if let Some(pod) = pod.filter(|_| finding.severity() == Severity::Ok) {
+                let own = client::connect(client::admin_target(&context.paths)?, LOG_TIMEOUT)?;
                 logs.spawn(read_log(
-                    Api::new(&context.paths)?,
-                    pod.path(),
+                    pods::beside(&own, pod),
+                    pod.name_any(),
                     trial.node.to_owned(),
                 ));
             }
             // A pod whose image cannot be pulled still has its network.
-            let connected = pod.filter(|pod| !pod.status.pod_ip.is_empty() && !pod.has_finished());
+            let connected =
+                pod.filter(|pod| !text(&pod.status().pod_ip).is_empty() && !pod.has_finished());
             result
                 .network_nodes
                 .extend(connected.map(|pod| NetworkNode {
                     name: trial.node.to_owned(),
-                    pod_address: pod.status.pod_ip.clone(),
+                    pod_address: text(&pod.status().pod_ip).to_owned(),
                     kube_proxy: false,
                 }));
             if !result.findings.contains(&finding) {
@@ -211,11 +208,11 @@ async fn watch(
 fn verdict(
     trial: &Trial<'_>,
     pod: Option<&Pod>,
-    warning: Option<&Warning>,
+    warning: Option<&Event>,
     is_late: bool,
 ) -> Option<Finding> {
     let node = trial.node;
-    let quote = warning.map(|event| format!("{}: {}", event.reason, event.message));
+    let quote = warning.map(|event| format!("{}: {}", text(&event.reason), text(&event.message)));
     let of_cluster = |what: &str, component: &str| {
         Problem::new(Code::PodCannotStart, what)
             .because(format!("{component} has not acted on the trial"))
@@ -223,7 +220,7 @@ fn verdict(
                 "kubectl -n kube-system logs -l component={component}"
             ))
     };
-    let Some(pod) = pod.filter(|pod| !pod.metadata.is_terminating()) else {
+    let Some(pod) = pod.filter(|pod| !pod.is_terminating()) else {
         if trial.had_pod {
             return Some(untried(START, node, DELETED));
         }
@@ -234,37 +231,40 @@ fn verdict(
             None => is_late.then(|| fatal(START, problem)),
         };
     };
-    if pod.spec.node_name.is_empty() {
-        let scheduled = pod.status.conditions.get(ConditionType::PodScheduled);
-        return match scheduled.filter(|condition| condition.status == ConditionStatus::False) {
-            Some(refusal) => Some(untried(START, node, &refusal.message)),
+    if pod.node_name().is_empty() {
+        let scheduled = pod.condition("PodScheduled");
+        return match scheduled.filter(|condition| condition.status == "False") {
+            Some(refusal) => Some(untried(START, node, text(&refusal.message))),
             None => is_late
                 .then(|| of_cluster("new pods are not scheduled", "kube-scheduler").fatal(START)),
         };
     }
-    let container = pod.status.container_statuses.first();
+    let container = items(&pod.status().container_statuses).first();
     let state = container
-        .map(|status| status.state.clone())
+        .and_then(|status| status.state.clone())
         .unwrap_or_default();
-    if state.running.is_some() && !pod.status.pod_ip.is_empty() {
+    if state.running.is_some() && !text(&pod.status().pod_ip).is_empty() {
         return Some(passed(START, node, "a new pod has started"));
     }
     let waiting = state.waiting.unwrap_or_default();
-    let cause = if waiting.reason.contains("Pull") {
+    let (reason, message) = (text(&pod.status().reason), text(&pod.status().message));
+    let waits_for = text(&waiting.reason);
+    let why_it_waits = format!("{waits_for}: {}", text(&waiting.message));
+    let cause = if waits_for.contains("Pull") {
         // AlwaysPullImages asks a registry, which may have the user's images and lack this one.
-        let cause = format!("{}: {}", waiting.reason, waiting.message);
-        return Some(inconclusive(START, node, cause).with_reason(Reason::ImagePull));
-    } else if pod.status.reason.starts_with("OutOf") {
-        return Some(untried(START, node, &pod.status.message));
-    } else if !pod.status.message.is_empty() {
-        format!("{}: {}", pod.status.reason, pod.status.message)
+        return Some(inconclusive(START, node, why_it_waits).with_reason(Reason::ImagePull));
+    } else if reason.starts_with("OutOf") {
+        return Some(untried(START, node, message));
+    } else if !message.is_empty() {
+        format!("{reason}: {message}")
     } else if let Some(exit) = state.terminated {
-        format!("{}: {}", exit.reason, exit.message)
-    } else if waiting.reason.ends_with("Error") {
-        format!("{}: {}", waiting.reason, waiting.message)
+        format!("{}: {}", text(&exit.reason), text(&exit.message))
+    } else if waits_for.ends_with("Error") {
+        why_it_waits
     } else if is_late
-        || warning
-            .is_some_and(|event| !trial.node_is_new && event.reason.starts_with("FailedCreatePod"))
+        || warning.is_some_and(|event| {
+            !trial.node_is_new && text(&event.reason).starts_with("FailedCreatePod")
+        })
     {
         quote.unwrap_or_else(|| {
             "the kubelet has neither started it in time nor reported an error".to_owned()
@@ -287,17 +287,19 @@ fn passed(name: CheckName, node: &str, what: &str) -> Finding {
     Finding::new(name, Severity::Ok, Some(seen))
 }
 
-async fn read_log(api: Api, pod: String, node: String) -> Finding {
+async fn read_log(pods: Api<Pod>, pod: String, node: String) -> Finding {
     const NAME: CheckName = CheckName::PodLogs;
-    let mut api = api.with_timeout(LOG_TIMEOUT);
-    let path = format!("{pod}/log?limitBytes=1");
-    let mut log = api.get::<Value>(&path).await;
+    let first_byte = LogParams {
+        limit_bytes: Some(1),
+        ..LogParams::default()
+    };
+    let mut log = client::unless(&[NOT_FOUND], pods.logs(&pod, &first_byte).await);
     // The API server may still have had a connection from before the node's reboot.
     if log
         .as_ref()
         .is_err_and(|error| error.what.contains("connection reset"))
     {
-        log = api.get(&path).await;
+        log = client::unless(&[NOT_FOUND], pods.logs(&pod, &first_byte).await);
     }
     match log {
         Ok(Some(_)) => passed(NAME, &node, "a new pod's log was read"),
@@ -307,8 +309,8 @@ async fn read_log(api: Api, pod: String, node: String) -> Finding {
             "the kubelet at the Node's address does not have the trial pod",
         ),
         Err(error) => {
-            let now = api.get::<Pod>(&pod).await;
-            if now.is_ok_and(|pod| pod.is_none_or(|pod| pod.metadata.is_terminating())) {
+            let now = pods.find(&pod).await;
+            if now.is_ok_and(|pod| pod.is_none_or(|pod| pod.is_terminating())) {
                 return untried(NAME, &node, DELETED);
             }
             // The kubelet names the user that it has refused.

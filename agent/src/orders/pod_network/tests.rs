@@ -1,6 +1,6 @@
 //! Runs trials on a fake API server, in which the test plays the controllers and the kubelets.
 
-use super::jobs::{self, jobs_in, pods_in};
+use super::jobs::{self};
 use super::start;
 use crate::kubernetes::testing::FakeApi;
 use crate::orders::testing::context_at;
@@ -36,20 +36,24 @@ pub async fn a_repeated_trial_quotes_each_node_and_removes_only_its_own() {
         .iter()
         .map(|row| json!({"metadata": {"name": row.0}, "status": status}));
     api.put("/api/v1/nodes", json!({"items": Vec::from_iter(nodes)}));
-    let tenants =
-        ["good", "full", "full"].map(|node| json!({"spec": {"nodeName": node, "priority": -1}}));
-    api.put(start::TENANTS, json!({"metadata": {}, "items": tenants}));
+    for (at, node) in ["good", "full", "full"].iter().enumerate() {
+        let tenant = json!({"spec": {"nodeName": node, "priority": -1}});
+        api.put(&format!("/api/v1/namespaces/shop/pods/tenant-{at}"), tenant);
+    }
     // A quota and a network policy leave only kube-system.
     api.put(
         "/api/v1/namespaces/default/resourcequotas",
-        json!({"items": [{}]}),
+        json!({"items": [{"metadata": {}}]}),
     );
-    api.put("/apis", json!({"groups": [{"name": "networking.k8s.io", "versions": [{"groupVersion": "net/v1"}]}]}));
     api.put(
-        "/apis/net/v1/networkpolicies",
+        "/apis",
+        json!({"groups": [{"name": "networking.k8s.io", "versions": [{"version": "v1"}]}]}),
+    );
+    api.put(
+        "/apis/networking.k8s.io/v1/networkpolicies",
         json!({"items": [{"metadata": {"namespace": "kube-public"}}]}),
     );
-    let pods = pods_in("kube-system");
+    let pods = "/api/v1/namespaces/kube-system/pods";
     for (at, (node, status, ..)) in rows.iter().enumerate() {
         let name = format!("quorate-check-a-{at}-x");
         let metadata =
@@ -85,7 +89,8 @@ pub async fn a_repeated_trial_quotes_each_node_and_removes_only_its_own() {
             );
         }
     }
-    let job = |name: &str| format!("{}/quorate-check-{name}", jobs_in("kube-system"));
+    let job =
+        |name: &str| format!("/apis/batch/v1/namespaces/kube-system/jobs/quorate-check-{name}");
     let bound = |name: &str| api.get(&job(name))["spec"]["template"]["spec"]["nodeName"].clone();
     assert_eq!([bound("a-0"), bound("a-1")], [json!("good"), json!(null)]);
 

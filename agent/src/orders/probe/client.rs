@@ -2,12 +2,12 @@
 
 use crate::context::{Context, Distro};
 use crate::etcd::{EtcdAccess, EtcdClient};
-use crate::kubernetes::api::{self, Api};
 use crate::kubernetes::endpoint;
 use crate::kubernetes::kubeconfig::Kubeconfig;
 use crate::kubernetes::objects::nodes::node_path;
-use crate::kubernetes::types::Object;
+use crate::kubernetes::prelude::*;
 use crate::paths::Paths;
+use k8s_openapi::api::core::v1::Namespace;
 use quorate_pki::plain_https_client_config;
 use quorate_proto::v1::{Code, Problem};
 use rustls::ClientConfig;
@@ -114,9 +114,10 @@ async fn kubernetes(context: &Context) -> Result<Option<(Credentials, Requests)>
     let paths = &context.paths;
     let admin = paths.kubernetes("admin.conf");
     let kubelet = paths.kubernetes("kubelet.conf");
-    if admin.exists() && api::local_endpoint(paths).is_ok() {
-        let namespace: Object = Api::new(paths)?.get_or_empty(KUBE_SYSTEM).await?;
-        let uid = namespace.metadata.uid.as_str();
+    if admin.exists() && client::local_endpoint(paths).is_ok() {
+        let namespaces = Api::<Namespace>::all(client::admin(paths)?);
+        let namespace = namespaces.find("kube-system").await?;
+        let uid = namespace.as_ref().map_or("", Namespace::uid_str);
         if uid.is_empty() {
             return Err(Problem::new(
                 Code::ApiRefused,

@@ -2,10 +2,10 @@
 
 use super::client::{Credentials, KUBE_SYSTEM, ProbeClient, Requests};
 use super::verdict::{Attempt, RejectedCertificate};
-use crate::json::from_bytes;
-use crate::kubernetes::types::Object;
+use crate::kubernetes::prelude::*;
 use crate::net::http::{Call, Connection, Response, authority};
 use crate::net::tls_probe::probe;
+use k8s_openapi::api::core::v1::Namespace;
 use quorate_pki::{Name, der_signed_by, inspect_der};
 use quorate_proto::v1::Problem;
 use rustls_pki_types::ServerName;
@@ -168,8 +168,8 @@ fn other(answer: &Response, uid: &str) -> Option<Attempt> {
     if !answer.success() {
         return Some(Attempt::Unready(answer.status));
     }
-    let namespace: Object = from_bytes(&answer.body);
-    (namespace.metadata.uid != uid).then_some(Attempt::OtherCluster)
+    let namespace = serde_json::from_slice::<Namespace>(&answer.body);
+    (!namespace.is_ok_and(|it| it.uid_str() == uid)).then_some(Attempt::OtherCluster)
 }
 
 fn timed_out() -> String {

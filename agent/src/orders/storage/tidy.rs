@@ -5,21 +5,33 @@ use crate::ceph::state::State;
 use crate::ceph::toolbox::{Rook, Toolbox, change};
 use crate::context::{Context, Done, Outcome};
 use crate::host::clock::now_ms;
-use crate::json::{Verbatim, lenient_structs};
-use crate::kubernetes::api::{Api, percent_encode};
 use crate::kubernetes::objects::nodes;
-use crate::kubernetes::types::Metadata;
+use crate::kubernetes::prelude::*;
+use crate::kubernetes::slim::Verbatim;
+use k8s_openapi::api::apps::v1::Deployment;
+use kube::api::{ApiResource, DynamicObject, GroupVersionKind};
 use quorate_proto::v1::{Problem, TidyCeph};
+use serde::Deserialize;
 use serde_json::{Value, json};
 use std::time::Duration;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 
-lenient_structs! {
-    struct CephCluster { metadata: Metadata, spec: CephClusterSpec }
-    struct CephClusterSpec { storage: Storage }
-    struct Storage { nodes: Vec<Verbatim<StorageNode>> }
-    struct StorageNode { name: Option<String> }
+type CephCluster = Slim<DynamicObject, CephClusterSpec>;
+
+#[derive(Clone, Debug, Default, Deserialize)]
+struct CephClusterSpec {
+    storage: Option<Storage>,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+struct Storage {
+    nodes: Option<Vec<Verbatim<StorageNode>>>,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+struct StorageNode {
+    name: Option<String>,
 }
 
 pub async fn run(context: &Context, order: &TidyCeph) -> Done {
@@ -30,11 +42,11 @@ pub async fn run(context: &Context, order: &TidyCeph) -> Done {
         namespace,
         within: CALL_TIMEOUT,
     };
-    let mut api = Api::new(paths)?;
+    let client = &client::admin(paths)?;
     let mut state = State::read(&toolbox).await?;
-    let mut due = chores(&state, &nodes::uids(&mut api).await?, now_ms());
+    let mut due = chores(&state, &nodes::uids(client).await?, now_ms());
     due.retain(|chore| !order.only_noout || matches!(chore, Chore::ClearNoout(_)));
-    let mut objects = RookObjects { api, namespace };
+    let mut objects = RookObjects { client, namespace };
     for chore in due {
         context.say(carry_out(&toolbox, &mut objects, &mut state, chore).await?);
     }
@@ -107,39 +119,42 @@ async fn carry_out(
 }
 
 struct RookObjects<'a> {
-    api: Api,
+    client: &'a Client,
     namespace: &'a str,
 }
 
 impl Objects for RookObjects<'_> {
     async fn delete_deployment(&mut self, name: &str) -> Result<(), Problem> {
-        let path = format!(
-            "/apis/apps/v1/namespaces/{}/deployments/{}",
-            self.namespace,
-            percent_encode(name)
-        );
-        self.api.delete(&path).await.map(drop)
+        let deployments = Api::<Deployment>::namespaced(self.client.clone(), self.namespace);
+        deployments
+            .delete_if_present(name, &DeleteParams::default())
+            .await
+            .map(drop)
     }
 
     async fn unlist_node(&mut self, node: &str) -> Result<Vec<Value>, Problem> {
-        let path = format!(
-            "/apis/ceph.rook.io/v1/namespaces/{}/cephclusters",
-            self.namespace
-        );
+        let kind =
+            ApiResource::from_gvk(&GroupVersionKind::gvk("ceph.rook.io", "v1", "CephCluster"));
+        let clusters =
+            Api::<CephCluster>::namespaced_with(self.client.clone(), self.namespace, &kind);
         let split = |cluster: &CephCluster| -> (Vec<_>, Vec<_>) {
-            let listed = cluster.spec.storage.nodes.iter().cloned();
+            let listed = cluster
+                .spec
+                .storage
+                .iter()
+                .flat_map(|it| items(&it.nodes))
+                .cloned();
             listed.partition(|it| it.name.as_deref() == Some(node))
         };
         let unlist = |cluster: &CephCluster| {
             let (gone, kept) = split(cluster);
             let patch = json!({"spec": {"storage": {"nodes": kept}}});
-            Ok((!gone.is_empty()).then(|| cluster.metadata.unless_changed(patch)))
+            Ok((!gone.is_empty()).then(|| cluster.unless_changed(patch)))
         };
         let mut removed = Vec::new();
-        for cluster in self.api.list::<CephCluster>(&path).await? {
-            removed.extend(split(&cluster).0.into_iter().map(Value::from));
-            let name = cluster.metadata.name;
-            self.api.update(&format!("{path}/{name}"), unlist).await?;
+        for cluster in clusters.list_if_served(&everything()).await? {
+            removed.extend(split(&cluster).0.iter().map(|it| it.json().clone()));
+            clusters.update(cluster.name(), unlist).await?;
         }
         Ok(removed)
     }

@@ -10,11 +10,13 @@ use crate::kubeadm::command::phase;
 use crate::kubeadm::config::Config;
 use crate::kubeadm::user_settings::Documents;
 use crate::kubeadm::{ownership, wait};
-use crate::kubernetes::api::Api;
 use crate::kubernetes::health::workload::Workload;
+use crate::kubernetes::objects::in_system;
 use crate::kubernetes::objects::kube_proxy;
+use crate::kubernetes::prelude::*;
 use crate::orders::install::packages::required;
 use crate::orders::kubeadm::upload_config;
+use k8s_openapi::api::core::v1::ConfigMap;
 use quorate_proto::releases::{Minor, PROXY_MODE_PINNED};
 use quorate_proto::v1::{Problem, UpdateCluster, UploadConfig};
 
@@ -22,14 +24,14 @@ pub async fn run(context: &Context, order: &UpdateCluster) -> Done {
     ownership::require(context)?;
     let cluster = context.cluster()?;
     let documents = Documents::of(cluster)?;
-    let mut api = Api::new(&context.paths)?;
+    let client = &client::admin(&context.paths)?;
     let mut addons = Vec::new();
     for (key, workload) in [
         ("proxy", Workload::kube_proxy()),
         ("dns", Workload::coredns()),
     ] {
         if !documents.disables(key)
-            && let Some(before) = workload.rollout(&api.kube()).await?
+            && let Some(before) = workload.rollout(client).await?
         {
             addons.push((workload, before.available));
         }
@@ -40,11 +42,11 @@ pub async fn run(context: &Context, order: &UpdateCluster) -> Done {
         let text = config.for_cluster_objects(&token.full());
         // This phase writes cluster-info and the RBAC rules for nodes.
         phase(context, &["bootstrap-token", "--skip-token-print"], &text).await?;
-        api.delete(&token.secret_path()).await?;
+        token.revoke(client).await?;
         phase(context, &["upload-config", "all"], &text).await?;
         for (workload, _) in &addons {
             if *workload == Workload::kube_proxy() {
-                pin_proxy_mode(&mut api, &cluster.version).await?;
+                pin_proxy_mode(client, &cluster.version).await?;
             }
             upload_config::set_image(context, workload, &text).await?;
         }
@@ -54,21 +56,16 @@ pub async fn run(context: &Context, order: &UpdateCluster) -> Done {
     };
     upload_config::run(context, &settings).await?;
     for (workload, available) in &addons {
-        wait_for_rollout(context, &mut api, workload, *available).await?;
+        wait_for_rollout(context, client, workload, *available).await?;
     }
     Ok(Outcome::done())
 }
 
 /// Precedes the new image, whose pods read the mode when they start.
-async fn pin_proxy_mode(api: &mut Api, version: &str) -> Result<(), Problem> {
-    if Minor::parse(version) >= Some(PROXY_MODE_PINNED)
-        && let Some(patch) = api
-            .get(kube_proxy::PATH)
-            .await?
-            .as_ref()
-            .and_then(kube_proxy::mode_patch)
-    {
-        api.merge(kube_proxy::PATH, &patch).await?;
+async fn pin_proxy_mode(client: &Client, version: &str) -> Result<(), Problem> {
+    if Minor::parse(version) >= Some(PROXY_MODE_PINNED) {
+        let pin = |object: &ConfigMap| Ok(kube_proxy::mode_patch(object));
+        in_system(client).update(kube_proxy::NAME, pin).await?;
     }
     Ok(())
 }
@@ -76,7 +73,7 @@ async fn pin_proxy_mode(api: &mut Api, version: &str) -> Result<(), Problem> {
 /// Pods that were unavailable before the update need not become available.
 async fn wait_for_rollout(
     context: &Context,
-    api: &mut Api,
+    client: &Client,
     workload: &Workload,
     available: u64,
 ) -> Result<(), Problem> {
@@ -86,7 +83,7 @@ async fn wait_for_rollout(
     let secrets = known_secrets(context.material.as_deref());
     // The inner result ends the wait.
     wait::until(context, &what, context.time_left(), async || {
-        let seen = read_workloads(&api.kube(), std::slice::from_ref(workload)).await?;
+        let seen = read_workloads(client, std::slice::from_ref(workload)).await?;
         let Some((_, rollout)) = seen.first() else {
             return Ok(Ok(()));
         };
@@ -94,15 +91,15 @@ async fn wait_for_rollout(
             return Ok(Ok(()));
         }
         if let Some(problem) = failures
-            .permanent(&api.kube(), &seen, false, &[], &secrets)
+            .permanent(client, &seen, false, &[], &secrets)
             .await?
         {
             return Ok(Err(problem));
         }
-        if *workload == Workload::kube_proxy() && replaced.advance(context, api).await? {
+        if *workload == Workload::kube_proxy() && replaced.advance(context, client).await? {
             return Ok(Ok(()));
         }
-        Err(rollout.problem(&api.kube(), workload, &secrets).await)
+        Err(rollout.problem(client, workload, &secrets).await)
     })
     .await?
 }
@@ -116,13 +113,13 @@ mod tests {
     #[tokio::test]
     async fn kube_proxys_mode_is_pinned_from_the_release_on_in_which_kubeadm_does_so() {
         let fake = FakeApi::start().await;
-        let mut api = Api::new(&fake.paths).unwrap();
+
         fake.put(
             kube_proxy::PATH,
             json!({"metadata": {}, "data": {"config.conf": "mode: ''\n"}}),
         );
         for (version, text) in [("v1.36.8", "mode: ''\n"), ("v1.37.0", "mode: iptables\n")] {
-            pin_proxy_mode(&mut api, version).await.unwrap();
+            pin_proxy_mode(&fake.kube(), version).await.unwrap();
             assert_eq!(fake.get(kube_proxy::PATH)["data"]["config.conf"], text);
         }
     }

@@ -3,7 +3,7 @@
 use crate::json::array;
 use crate::kubeadm::etcd_data_guard;
 use crate::kubeadm::etcd_manifest::{self, arguments_mut, parse, to_yaml};
-use crate::kubernetes::types::Pod;
+use crate::kubernetes::prelude::*;
 use crate::orders::kubeadm::control_plane::images::tag_version;
 use quorate_proto::releases::{Minor, Version};
 use quorate_proto::v1::Problem;
@@ -84,16 +84,17 @@ pub fn etcd_version(manifest: &str) -> Option<Version> {
 
 /// Whether the pod mounts this file, or a directory that contains it.
 pub fn mounts(manifest: &str, file: &str) -> bool {
-    let pod = Pod::from(parse(manifest).unwrap_or_default());
-    pod.host_paths()
-        .any(|path| Path::new(file).starts_with(path))
+    etcd_manifest::read(manifest).is_ok_and(|pod| {
+        pod.host_paths()
+            .any(|path| Path::new(file).starts_with(path))
+    })
 }
 
 /// Whether a container with this command line was made from the manifest. The kubelet expands variables, so those words are not compared.
 pub fn is_run_by(manifest: &str, arguments: &[String]) -> bool {
     let pod = parse(manifest).unwrap_or_default();
     let container = &pod["spec"]["containers"][0];
-    // Read as a `Pod`, one word that is no string would empty the command, and every container would match.
+    // Read as a `Pod`, one word that is no string would make the whole manifest unreadable.
     let words = |key: &str| array(&container[key]).iter().filter_map(Value::as_str);
     let wanted = Vec::from_iter(words("command").chain(words("args")));
     let mut pairs = wanted.iter().rev().zip(arguments.iter().rev());

@@ -7,14 +7,14 @@ use crate::containerd::config::Generation;
 use crate::containerd::containers::{self, Stage};
 use crate::context::{Context, Done, Outcome, malformed};
 use crate::host::{files, service};
-use crate::json::from_bytes;
 use crate::kubeadm::config::Config;
-use crate::kubeadm::kubelet::{self, kubelet_target};
+use crate::kubeadm::kubelet;
 use crate::kubeadm::layout::KUBELET_SETTINGS;
 use crate::kubeadm::{baseline, ownership, pending_restarts, security, wait};
 use crate::kubernetes::objects::nodes;
-use crate::kubernetes::types::Node;
-use crate::net::http::{Call, Connection};
+use crate::kubernetes::prelude::*;
+use k8s_openapi::api::core::v1::Node;
+
 use crate::orders::install::packages::required;
 use crate::orders::install::runtime;
 use crate::orders::install::update::{self as software, Scope};
@@ -22,7 +22,7 @@ use crate::orders::kubeadm::control_plane::stop;
 use crate::orders::membership::before_stop;
 use crate::state::rollback::{Part, Rollback};
 use quorate_proto::releases::Minor;
-use quorate_proto::v1::{Code, Install, Problem, UpdateNode};
+use quorate_proto::v1::{Install, Problem, UpdateNode};
 use std::time::Duration;
 
 /// An API server returns a Node within milliseconds.
@@ -207,22 +207,18 @@ fn affects_kubelet(context: &Context, rollback: &Rollback) -> bool {
 
 /// The Node must have the installed kubelet's version, because its status may still be the previous kubelet's.
 async fn wait_ready(context: &Context) -> Result<(), Problem> {
-    let path = nodes::node_path(&context.node()?.name);
+    let name = &context.node()?.name;
     let version = required::version("kubelet").await;
     wait::until_started(context, "the Node to become Ready", &[], async || {
-        let target = kubelet_target(&context.paths).ok_or_else(|| {
-            Problem::new(
-                Code::Kubeconfig,
-                "the kubelet's kubeconfig is missing or invalid",
-            )
-        })?;
-        let mut connection = Connection::open(&target, REQUEST_TIMEOUT).await?;
-        let answer = connection.call(Call::get(&path), REQUEST_TIMEOUT).await?;
-        let node: Node = from_bytes(&answer.body);
-        let reported = &node.status.node_info.kubelet_version;
+        let client = client::connect(client::kubelet_target(&context.paths)?, REQUEST_TIMEOUT)?;
+        let node = Api::<Node>::all(client)
+            .get(name)
+            .await
+            .map_err(client::problem)?;
+        let reported = nodes::kubelet_version(&node);
         let stale = "the Node does not report the installed kubelet's version";
         wait::ready_if(version.as_ref().is_none_or(|own| own == reported), stale)?;
-        let message = node.status.conditions.ready().map(|it| it.message.as_str());
+        let message = node.condition("Ready").and_then(|it| it.message.as_deref());
         wait::ready_if(node.is_ready(), message.unwrap_or("the Node is not Ready"))
     })
     .await

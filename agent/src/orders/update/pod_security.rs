@@ -3,17 +3,15 @@
 use crate::context::Context;
 use crate::findings::{fatal, ok};
 use crate::host::files;
-use crate::kubernetes::api::Api;
-use crate::kubernetes::types::Object;
+use crate::kubernetes::prelude::*;
+use k8s_openapi::api::core::v1::Namespace;
 use quorate_proto::kubeadm::security::{
     self, ENFORCE_LABEL as LABEL, EXEMPT_NAMESPACE, PodSecurity,
 };
 use quorate_proto::v1::{CheckName, Code, Finding, Problem};
 use serde_json::json;
 
-const NAMESPACES: &str = "/api/v1/namespaces";
-
-pub async fn check(context: &Context, api: &mut Api) -> Result<Option<Finding>, Problem> {
+pub async fn check(context: &Context, client: &Client) -> Result<Option<Finding>, Problem> {
     let documents = &context.cluster()?.kubeadm_documents;
     let manifest = context.paths.manifest("kube-apiserver.yaml");
     let manifest = files::text_or_empty(&manifest);
@@ -26,22 +24,23 @@ pub async fn check(context: &Context, api: &mut Api) -> Result<Option<Finding>, 
 
     let mut names = Vec::new();
     let mut example = None;
-    for Object { metadata } in api.list(NAMESPACES).await? {
-        if metadata.name != EXEMPT_NAMESPACE
-            && metadata.labels.get(LABEL).is_none()
-            && !metadata.is_terminating()
+    let namespaces = Api::<Namespace>::all(client.clone());
+    for namespace in namespaces.list_all(&everything()).await? {
+        if namespace.name() != EXEMPT_NAMESPACE
+            && namespace.label(LABEL).is_none()
+            && !namespace.is_terminating()
         {
             // The API server checks a namespace's pods when its level rises.
             let patch = json!({"metadata": {"labels": {LABEL: level}}});
-            let warnings = api
-                .dry_run_warnings(&format!("{NAMESPACES}/{}", metadata.name), &patch)
+            let warnings = namespaces
+                .dry_run_warnings(namespace.name(), &patch)
                 .await?;
             if let Some(at) = warnings
                 .iter()
                 .position(|it| it.contains("violate the new PodSecurity"))
             {
                 example = example.or(warnings.get(at + 1).cloned());
-                names.push(metadata.name);
+                names.push(namespace.name_any());
             }
         }
     }

@@ -9,10 +9,9 @@ use crate::host::version::parse_version;
 use crate::kubeadm::command::KUBEADM;
 use crate::kubeadm::config::Config;
 use crate::kubeadm::duplicate_pods;
-use crate::kubernetes::api::{Api, cached};
+use crate::kubernetes::calls::read_text;
 use crate::kubernetes::evictions;
-use crate::kubernetes::objects::nodes::NODES;
-use crate::kubernetes::types::Object;
+use crate::kubernetes::prelude::*;
 use crate::orders::install::next_programs::NextPrograms;
 use crate::orders::install::packages::installed::Installed;
 use crate::orders::install::packages::required;
@@ -20,6 +19,7 @@ use crate::orders::install::update as software;
 use crate::orders::kubeadm::control_plane::images;
 use crate::orders::preflight;
 use crate::state::markers;
+use k8s_openapi::api::core::v1::Node;
 use quorate_proto::releases::Version;
 use quorate_proto::v1::{CheckName, Code, Finding, PrepareUpdate, Problem, Severity};
 use std::time::Duration;
@@ -111,14 +111,15 @@ async fn running_etcd(context: &Context, order: &PrepareUpdate) -> Option<Versio
 }
 
 async fn check_cluster(context: &Context, order: &PrepareUpdate) -> Result<Vec<Finding>, Problem> {
-    let mut api = Api::new(&context.paths)?;
+    let client = &client::admin(&context.paths)?;
     let mut found = Vec::new();
     let versions =
         parse_version(&order.from_version).zip(parse_version(&context.cluster()?.version));
     if let Some((from, to)) = versions.filter(|(from, to)| from.1 < to.1) {
-        found.push(match api.text("/metrics", METRICS_TIMEOUT).await {
-            Some(metrics) => checks::removed_apis(&metrics, from, to),
-            None => Problem::new(
+        let patient = client::connect(client::admin_target(&context.paths)?, METRICS_TIMEOUT)?;
+        found.push(match read_text(&patient, "/metrics").await {
+            Ok(metrics) => checks::removed_apis(&metrics, from, to),
+            Err(_) => Problem::new(
                 Code::ApiRefused,
                 "cannot read the API server's metrics, so the use of removed APIs is unknown",
             )
@@ -126,11 +127,13 @@ async fn check_cluster(context: &Context, order: &PrepareUpdate) -> Result<Vec<F
             .warning(CheckName::RemovedAPIs),
         });
     }
-    found.extend(pod_security::check(context, &mut api).await?);
+    found.extend(pod_security::check(context, client).await?);
     if order.drains {
-        let nodes: Vec<Object> = api.list(&cached(NODES)).await?;
-        let names = Vec::from_iter(nodes.into_iter().map(|it| it.metadata.name));
-        found.extend(evictions::check(&mut api, &names).await?);
+        let nodes = Api::<Slim<Node>>::all(client.clone())
+            .list_cached(&everything())
+            .await?;
+        let names = Vec::from_iter(nodes.iter().map(ResourceExt::name_any));
+        found.extend(evictions::check(client, &names).await?);
     }
     Ok(found)
 }

@@ -1,6 +1,7 @@
 use super::*;
 use crate::host::cgroups;
 use crate::host::files::testing::touch;
+use crate::kubernetes::testing::object;
 use crate::paths::Paths;
 use crate::testing::temp_root::temp_context;
 use crate::volumes::hooks::Hooks;
@@ -89,7 +90,10 @@ fn a_failed_command_fails_the_copy_unless_it_may_and_is_never_quoted() {
         });
         let (user, _) = pod(
             &context.paths,
-            Hooks::of(&json!({"annotations": annotations}).into(), "db"),
+            Hooks::of(
+                &object(json!({"metadata": {"annotations": annotations}})),
+                "db",
+            ),
         );
         let find = || Ok(vec![user.clone()]);
         let mut pause = Pause::new(&context, &find, launch_in_thread).unwrap();

@@ -1,6 +1,7 @@
 //! The Kubernetes objects of a volume drill.
 
-use crate::kubernetes::types::Node;
+use crate::kubernetes::prelude::*;
+use k8s_openapi::api::core::v1::Node;
 use serde_json::{Value, json};
 
 pub const NAMESPACE: &str = "quorate-drill";
@@ -78,10 +79,10 @@ pub fn elsewhere(node: &Node) -> Value {
 }
 
 fn architecture(node: &Node) -> &str {
-    node.metadata.labels.text("kubernetes.io/arch")
+    node.label("kubernetes.io/arch").unwrap_or_default()
 }
 
 fn affinity(node: &Node, operator: &str) -> Value {
-    let term = json!({"matchFields": [{"key": "metadata.name", "operator": operator, "values": [node.metadata.name]}]});
+    let term = json!({"matchFields": [{"key": "metadata.name", "operator": operator, "values": [node.name()]}]});
     json!({"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [term]}}})
 }

@@ -17,7 +17,7 @@ use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
 use quorate_pki::{Ca, Leaf, Name, Usage};
 use quorate_proto::sync::lock;
-use serde_json::Value;
+use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
@@ -39,9 +39,16 @@ const YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
 /// The path of the agent's URL in [`Position::First`].
 const FIRST: &str = "/first";
 
-crate::json::lenient_structs! {
-    struct Manifest { media_type: Option<String>, manifests: Option<Vec<Descriptor>> }
-    struct Descriptor { digest: String }
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Manifest {
+    media_type: Option<String>,
+    manifests: Option<Vec<Descriptor>>,
+}
+
+#[derive(Deserialize)]
+struct Descriptor {
+    digest: String,
 }
 
 struct Fallback {
@@ -347,8 +354,7 @@ fn manifest(blobs: &Path, digest: &str) -> Option<(Manifest, usize)> {
     let file =
         quorate_proto::token::is_pin(digest).then(|| blobs.join(digest.replace(':', "/")))?;
     let bytes = std::fs::read(file).ok()?;
-    let json: Value = serde_json::from_slice(&bytes).ok()?;
-    Some((json.into(), bytes.len()))
+    Some((serde_json::from_slice(&bytes).ok()?, bytes.len()))
 }
 
 #[cfg(test)]

@@ -1,25 +1,24 @@
 //! Reads a cluster's configuration and nodes through the API server of this control plane or, failing that, from its files.
 
 use super::{ca_hash, node, others, read_yaml, refusal};
-use crate::json::from_yaml;
+use crate::json::parse_yaml;
 use crate::kubeadm::control_plane_role::{CONTROL_PLANE, is_default_taint};
 use crate::kubeadm::documents::Kind;
 use crate::kubeadm::etcd_manifest::value as flag;
-use crate::kubernetes::api::Api;
 use crate::kubernetes::endpoint::format_host_port;
-use crate::kubernetes::health::workload::Workload;
+use crate::kubernetes::prelude::*;
+use k8s_openapi::api::apps::v1::{DaemonSet, Deployment};
+use k8s_openapi::api::core::v1::{ConfigMap, Node, Pod};
+
 use crate::kubernetes::kubeconfig::read_server;
-use crate::kubernetes::objects::{kube_proxy, kubeadm_config, nodes};
-use crate::kubernetes::types::{ConfigMap, Node, Pod};
+use crate::kubernetes::objects::{config_value, in_system, kube_proxy, kubeadm_config};
 use crate::orders::nodes::labels;
 use crate::paths::Paths;
 use quorate_proto::v1::{DiscoveredCluster, NodeConfig, Problem};
 use serde_json::{Value, json};
 
-const KUBELET_CONFIG: &str = "/api/v1/namespaces/kube-system/configmaps/kubelet-config";
-
 pub async fn discover(paths: &Paths) -> Result<DiscoveredCluster, Problem> {
-    let server: Pod = read_yaml(&paths.manifest("kube-apiserver.yaml"));
+    let server: Pod = read_yaml(&paths.manifest("kube-apiserver.yaml"))?;
     let admin = read_server(&paths.kubernetes("admin.conf"))?;
     let Some(admin) = admin.filter(|_| server != Pod::default()) else {
         return Err(
@@ -36,7 +35,7 @@ pub async fn discover(paths: &Paths) -> Result<DiscoveredCluster, Problem> {
         Ok(documents) => documents,
         Err(problem) => {
             (found.api_problem, found.nodes) = (Some(problem), Vec::new());
-            from_files(paths, &server)
+            from_files(paths, &server)?
         }
     };
     if let Some(cluster) = documents.first_mut().filter(|it| it.is_object()) {
@@ -66,27 +65,42 @@ pub async fn discover(paths: &Paths) -> Result<DiscoveredCluster, Problem> {
 
 /// Returns the documents, beginning with the ClusterConfiguration. A missing one is null.
 async fn through_api(paths: &Paths, found: &mut DiscoveredCluster) -> Result<Vec<Value>, Problem> {
-    let mut api = Api::new(paths)?;
+    let client = &client::admin(paths)?;
     let mut documents = Vec::new();
-    for (path, key) in [
-        (kubeadm_config::PATH, "ClusterConfiguration"),
-        (KUBELET_CONFIG, "kubelet"),
-        (kube_proxy::PATH, "config.conf"),
+    let maps = in_system::<ConfigMap>(client);
+    for (name, key) in [
+        (kubeadm_config::NAME, "ClusterConfiguration"),
+        ("kubelet-config", "kubelet"),
+        (kube_proxy::NAME, "config.conf"),
     ] {
-        let object: ConfigMap = api.get_or_empty(path).await?;
-        documents.push(from_yaml::<Value>(object.data.text(key)));
+        let object = maps.find(name).await?;
+        let yaml = object.as_ref().and_then(|it| config_value(it, key));
+        let document = parse_yaml::<Value>(yaml.unwrap_or("null")).unwrap_or_else(|reason| {
+            let problem =
+                refusal(format!("cannot read the ConfigMap kube-system/{name}")).because(reason);
+            found
+                .refusals
+                .push(problem.next("correct it, then adopt the cluster"));
+            Value::Null
+        });
+        documents.push(document);
     }
-    for (key, addon) in [
-        ("proxy", Workload::kube_proxy()),
-        ("dns", Workload::coredns()),
-    ] {
-        if !api.exists(&addon.path()).await? && documents[0].is_object() {
+    let has_proxy = in_system::<DaemonSet>(client)
+        .exists(kube_proxy::NAME)
+        .await?;
+    let has_dns = in_system::<Deployment>(client).exists("coredns").await?;
+    for (key, exists) in [("proxy", has_proxy), ("dns", has_dns)] {
+        if !exists && documents[0].is_object() {
             documents[0][key] = json!({"disabled": true});
         }
     }
-    for object in api.list(nodes::NODES).await? {
+    for object in Api::<Node>::all(client.clone())
+        .list_all(&everything())
+        .await?
+    {
         let node = node_of(&object);
-        let runtime = &object.status.node_info.container_runtime_version;
+        let info = object.status().node_info.as_ref();
+        let runtime = info.map_or("", |it| &it.container_runtime_version);
         if !runtime.is_empty() && !runtime.starts_with("containerd://") {
             found
                 .refusals
@@ -97,32 +111,32 @@ async fn through_api(paths: &Paths, found: &mut DiscoveredCluster) -> Result<Vec
             .nodes
             .extend((!node.address.is_empty()).then_some(node));
     }
-    found.others = others::in_cluster(&mut api).await?;
+    found.others = others::in_cluster(client).await?;
     Ok(documents)
 }
 
 pub(super) fn node_of(object: &Node) -> NodeConfig {
-    let member = object.metadata.labels.get(CONTROL_PLANE).is_some();
+    let member = object.label(CONTROL_PLANE).is_some();
     NodeConfig {
         address: object.internal_ip().unwrap_or_default().to_owned(),
         member,
-        worker: !member || !object.spec.taints.iter().any(|it| is_default_taint(it)),
+        worker: !member || !items(&object.spec().taints).iter().any(is_default_taint),
         ..labels::read(object)
     }
 }
 
 /// What the manifests and the kubelet's configuration show. Any other setting then counts as a local edit.
-fn from_files(paths: &Paths, server: &Pod) -> Vec<Value> {
+fn from_files(paths: &Paths, server: &Pod) -> Result<Vec<Value>, Problem> {
     let pod = |name: &str| read_yaml(&paths.manifests().join(name));
-    let kubelet: Value = read_yaml(&paths.kubelet("config.yaml"));
+    let kubelet: Value = read_yaml(&paths.kubelet("config.yaml"))?;
     let image = server.image();
     let mut cluster = Kind::Cluster.document();
     cluster["imageRepository"] = json!(image.and_then(|it| it.rsplit_once('/')).map(|it| it.0));
-    cluster["etcd"]["local"]["dataDir"] = json!(flag(&pod("etcd.yaml"), "--data-dir="));
+    cluster["etcd"]["local"]["dataDir"] = json!(flag(&pod("etcd.yaml")?, "--data-dir="));
     cluster["networking"] = json!({
         "serviceSubnet": flag(server, "--service-cluster-ip-range="),
-        "podSubnet": flag(&pod("kube-controller-manager.yaml"), "--cluster-cidr="),
+        "podSubnet": flag(&pod("kube-controller-manager.yaml")?, "--cluster-cidr="),
         "dnsDomain": kubelet["clusterDomain"],
     });
-    vec![cluster, kubelet]
+    Ok(vec![cluster, kubelet])
 }

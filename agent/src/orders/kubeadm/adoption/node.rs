@@ -10,13 +10,14 @@ use crate::kubeadm::etcd_manifest::value as flag;
 use crate::kubeadm::kubelet::node_name;
 use crate::kubeadm::layout::{KUBELET_CONF, KUBELET_FLAGS};
 use crate::kubeadm::{baseline, duplicate_pods, kubelet, pki};
-use crate::kubernetes::types::Pod;
+use crate::kubernetes::prelude::*;
 use crate::net::http::authority;
 use crate::orders::install::packages::installed::Installed;
 use crate::orders::install::packages::required;
 use crate::orders::install::{prepare_host, runtime};
 use crate::orders::kubeadm::control_plane::images::tag_version;
 use crate::paths::{KUBELET, Paths};
+use k8s_openapi::api::core::v1::Pod;
 use quorate_proto::kubeadm::{API_PORT, documents::Kind, external_cloud_provider};
 use quorate_proto::releases::dotted;
 use quorate_proto::v1::{ClusterConfig, DiscoveredNode, NodeConfig, Problem};
@@ -38,8 +39,8 @@ pub async fn discover(context: &Context) -> Result<Option<DiscoveredNode>, Probl
     let Some(hash) = ca_hash(paths).ok().filter(|_| is_node) else {
         return Ok(found.load_balancer.is_some().then_some(found));
     };
-    let node = identify(paths, context.node()?);
-    found.refusals = refusals(paths, &node).await;
+    let node = identify(paths, context.node()?)?;
+    found.refusals = refusals(paths, &node).await?;
     if found.refusals.is_empty() {
         let generated = generate(context, context.cluster()?, &node).await;
         match generated.and_then(|it| baseline::edits(paths, &it)) {
@@ -79,7 +80,7 @@ pub async fn discover(context: &Context) -> Result<Option<DiscoveredNode>, Probl
             format!("the first update replaces containerd's setting {it}; to keep it, repeat it in kubernetes.containerd.dropIns")
         }));
     }
-    let server = read_yaml(&paths.manifest(API_SERVER));
+    let server = read_yaml(&paths.manifest(API_SERVER))?;
     Ok(Some(DiscoveredNode {
         ca_hash: hash,
         kubelet_version: required::version("kubelet").await.unwrap_or_default(),
@@ -93,8 +94,8 @@ pub async fn discover(context: &Context) -> Result<Option<DiscoveredNode>, Probl
 }
 
 /// The node's name, address and role according to its files. `assumed` has the values for what they do not show.
-pub fn identify(paths: &Paths, assumed: &NodeConfig) -> NodeConfig {
-    let server: Pod = read_yaml(&paths.manifest(API_SERVER));
+pub fn identify(paths: &Paths, assumed: &NodeConfig) -> Result<NodeConfig, Problem> {
+    let server: Pod = read_yaml(&paths.manifest(API_SERVER))?;
     let name = node_name(paths);
     let flags = KUBELET_FLAGS.map(|it| flags_in(paths, it)).concat();
     let node_ips = flags
@@ -112,14 +113,14 @@ pub fn identify(paths: &Paths, assumed: &NodeConfig) -> NodeConfig {
         _ => "",
     };
     let member = server != Pod::default();
-    NodeConfig {
+    Ok(NodeConfig {
         name: name.unwrap_or_else(|| assumed.name.clone()),
         address,
         secondary_address: secondary.to_owned(),
         member,
         worker: assumed.worker || !member,
         ..assumed.clone()
-    }
+    })
 }
 
 /// The documents that make new nodes wait for a cloud controller manager, if this node does. The cluster stores no kubelet flags.
@@ -150,13 +151,13 @@ pub async fn generate(
     Ok(generated)
 }
 
-pub async fn refusals(paths: &Paths, node: &NodeConfig) -> Vec<Problem> {
+pub async fn refusals(paths: &Paths, node: &NodeConfig) -> Result<Vec<Problem>, Problem> {
     let flags = [
         flags_in(paths, KUBELET_FLAGS[0]),
         kubelet_flags(paths).await,
     ]
     .concat();
-    let settings: Value = read_yaml(&paths.kubelet("config.yaml"));
+    let settings: Value = read_yaml(&paths.kubelet("config.yaml"))?;
     let socket = flags
         .iter()
         .rev()
@@ -166,9 +167,9 @@ pub async fn refusals(paths: &Paths, node: &NodeConfig) -> Vec<Problem> {
         socket.filter(|it| !it.is_empty() && !it.ends_with("/run/containerd/containerd.sock"));
     let mut found = Vec::from_iter(socket.map(other_runtime));
     if node.member {
-        found.extend(control_plane_refusals(paths, node));
+        found.extend(control_plane_refusals(paths, node)?);
     }
-    found
+    Ok(found)
 }
 
 pub fn other_runtime(runtime: &str) -> Problem {
@@ -177,9 +178,12 @@ pub fn other_runtime(runtime: &str) -> Problem {
         .next("move the node to containerd, then adopt the cluster")
 }
 
-pub(super) fn control_plane_refusals(paths: &Paths, node: &NodeConfig) -> Vec<Problem> {
-    let server = read_yaml(&paths.manifest(API_SERVER));
-    let etcd = read_yaml(&paths.etcd_manifest());
+pub(super) fn control_plane_refusals(
+    paths: &Paths,
+    node: &NodeConfig,
+) -> Result<Vec<Problem>, Problem> {
+    let server = read_yaml(&paths.manifest(API_SERVER))?;
+    let etcd = read_yaml(&paths.etcd_manifest())?;
     let peer_url = format!("https://{}", authority(&node.address, 2380));
     let member = flag(&etcd, "--name=").zip(flag(&etcd, "--initial-advertise-peer-urls="));
     let servers = flag(&server, "--etcd-servers=").unwrap_or_default();
@@ -221,7 +225,7 @@ pub(super) fn control_plane_refusals(paths: &Paths, node: &NodeConfig) -> Vec<Pr
             .next("put the key there, then adopt the cluster"),
         );
     }
-    found
+    Ok(found)
 }
 
 /// The version in the tag of a static pod's image.

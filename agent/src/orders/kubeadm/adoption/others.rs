@@ -3,9 +3,9 @@
 use crate::host::files;
 use crate::kubeadm::duplicate_pods;
 use crate::kubeadm::layout::STATIC_PODS;
-use crate::kubernetes::api::Api;
-use crate::kubernetes::types::Object;
+use crate::kubernetes::prelude::*;
 use crate::paths::Paths;
+use k8s_openapi::api::apps::v1::{DaemonSet, Deployment};
 use quorate_proto::v1::Problem;
 
 const KUBE_VIP: &str = "holds a virtual IP, which quorate neither moves nor sets up on new nodes";
@@ -33,17 +33,17 @@ const CRON_FOLDERS: [&str; 5] = [
 ];
 const UNITS: &str = "/etc/systemd/system";
 
-pub async fn in_cluster(api: &mut Api) -> Result<Vec<String>, Problem> {
-    let mut found = Vec::new();
-    for path in ["/apis/apps/v1/deployments", "/apis/apps/v1/daemonsets"] {
-        for Object { metadata } in api.list(path).await? {
-            let known = WORKLOADS.iter().find(|it| metadata.name.contains(it.0));
-            found.extend(known.map(|(_, program, does)| {
-                format!("{program} ({}) {does}", metadata.qualified_name())
-            }));
-        }
-    }
+pub async fn in_cluster(client: &Client) -> Result<Vec<String>, Problem> {
+    let deployments = Api::<Slim<Deployment>>::all(client.clone());
+    let daemon_sets = Api::<Slim<DaemonSet>>::all(client.clone());
+    let mut found = deployments.list_map(&everything(), describe).await?;
+    found.extend(daemon_sets.list_map(&everything(), describe).await?);
     Ok(found)
+}
+
+fn describe(workload: impl ObjectExt) -> Option<String> {
+    let (_, program, does) = WORKLOADS.iter().find(|it| workload.name().contains(it.0))?;
+    Some(format!("{program} ({}) {does}", workload.qualified_name()))
 }
 
 pub fn on_node(paths: &Paths) -> Vec<String> {

@@ -1,4 +1,5 @@
 use super::*;
+use crate::kubernetes::testing;
 use crate::orders::testing::{context_on, store_ca};
 use crate::paths::Paths;
 use crate::testing::fixtures::node_named;
@@ -24,7 +25,15 @@ fn control_plane(paths: &Paths) -> NodeConfig {
     for name in ["ca", "front-proxy-ca", "etcd/ca"] {
         store_ca(paths, name, SystemTime::now());
     }
-    node::identify(paths, &node_named("n1"))
+    node::identify(paths, &node_named("n1")).unwrap()
+}
+
+#[test]
+fn a_control_plane_with_a_garbled_manifest_is_not_taken_for_a_worker() {
+    let (_root, paths) = temp_paths();
+    write_private(&paths, API_SERVER, "spec: [");
+    let refusal = node::identify(&paths, &node_named("n1")).unwrap_err();
+    assert_eq!(refusal.code, "refused-adoption");
 }
 
 #[tokio::test]
@@ -45,12 +54,12 @@ async fn each_thing_that_cannot_be_kept_is_one_refusal() {
         let (_root, paths) = temp_paths();
         let node = control_plane(&paths);
         assert_eq!((node.member, node.address.as_str()), (true, "10.0.0.1"));
-        assert_eq!(node::refusals(&paths, &node).await, []);
+        assert_eq!(node::refusals(&paths, &node).await.unwrap(), []);
         match text {
             Some(text) => write_private(&paths, file, &text),
             None => files::remove(&paths.at(file)).unwrap(),
         }
-        let found = node::refusals(&paths, &node).await;
+        let found = node::refusals(&paths, &node).await.unwrap();
         assert!(
             found.len() == 1 && found[0].what.contains(expected),
             "{found:?}"
@@ -103,14 +112,14 @@ fn a_control_plane_without_its_taint_is_also_a_worker() {
         "metadata": {"name": "n1", "labels": {"node-role.kubernetes.io/control-plane": "", "own": "x", "topology.kubernetes.io/zone": "a"}},
         "status": {"addresses": [{"type": "Hostname", "address": "n1"}, {"type": "InternalIP", "address": "10.0.0.1"}]},
     });
-    let node = cluster::node_of(&object.clone().into());
+    let node = cluster::node_of(&testing::object(object.clone()));
     assert_eq!(
         (node.member, node.worker, &*node.zone, &*node.address),
         (true, true, "a", "10.0.0.1")
     );
     assert!(node.labels.is_empty(), "the user's labels stay the user's");
     object["spec"]["taints"] = json!([crate::kubeadm::control_plane_role::default_taint()]);
-    assert!(!cluster::node_of(&object.clone().into()).worker);
+    assert!(!cluster::node_of(&testing::object(object.clone())).worker);
 }
 
 /// The context and the order that adopt `node`.

@@ -1,9 +1,13 @@
 //! Tests which requests are approved, with requests that openssl generates.
 
 use super::*;
+use crate::kubernetes::objects::serving_csrs::{LIST, PATH};
+use crate::kubernetes::testing;
 use crate::orders::testing::{api_in_cluster, endpoint_at};
 use crate::testing::context::on_control_plane;
 use crate::testing::fixtures::node_at;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use quorate_proto::v1::ClusterConfig;
 use std::process::Command;
 
@@ -45,7 +49,8 @@ fn allows_only_the_nodes_own_names() {
         ..ClusterConfig::default()
     };
     let names = KubeletNames::new(&cluster, &order, Vec::new());
-    let judged = |request: &Value| validate(&request.clone().into(), &order.nodes[0], &names);
+    let judged =
+        |request: &Value| validate(&testing::object(request.clone()), &order.nodes[0], &names);
     for names in [NAMES, "IP:fd00::1,DNS:N1.example"] {
         assert_eq!(judged(&request(SUBJECT, names)), Ok(()), "{names}");
     }

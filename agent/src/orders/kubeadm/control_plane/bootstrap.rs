@@ -10,15 +10,20 @@ use crate::kubeadm::config::Config;
 use crate::kubeadm::layout::SUPER_ADMIN;
 use crate::kubeadm::user_settings::Documents;
 use crate::kubeadm::wait;
-use crate::kubernetes::api::{self, Api};
 use crate::kubernetes::kubeconfig::{Kubeconfig, with_server};
+use crate::kubernetes::objects::in_system;
+use crate::kubernetes::objects::pods::BriefPod;
 use crate::kubernetes::objects::{cluster_info, kube_proxy};
-use crate::kubernetes::types::{ConfigMap, Pod, WorkloadObject};
+use crate::kubernetes::prelude::*;
+use crate::kubernetes::slim::Verbatim;
 use crate::net::http::authority;
 use crate::orders::spread_dns;
+use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, StatefulSet};
 use quorate_proto::kubeadm::{API_PORT, node_endpoint};
 use quorate_proto::releases;
 use quorate_proto::v1::Problem;
+use serde::Deserialize;
+use serde::de::IgnoredAny;
 use std::time::Duration;
 
 /// The controller manager writes 20 objects a second.
@@ -47,9 +52,7 @@ async fn create_objects(context: &Context, config: &Config) -> Result<(), Proble
     };
     tokio::try_join!(node, install_addons(context, &text))?;
     if !config.has_user_tokens() {
-        Api::new(&context.paths)?
-            .delete(&token.secret_path())
-            .await?;
+        token.revoke(&client::admin(&context.paths)?).await?;
     }
     Ok(())
 }
@@ -68,36 +71,37 @@ async fn install_addons(context: &Context, config: &str) -> Result<(), Problem> 
 /// A restored cluster keeps its add-ons with their edits. Only the endpoint may have changed.
 async fn move_kube_proxy(context: &Context) -> Result<(), Problem> {
     let url = endpoint_url(context)?;
-    let mut api = Api::new(&context.paths)?;
-    api.update(kube_proxy::PATH, |object| {
-        kube_proxy::server_patch(object, &url)
-    })
-    .await?;
+    let client = &client::admin(&context.paths)?;
+    in_system(client)
+        .update(kube_proxy::NAME, |object| {
+            kube_proxy::server_patch(object, &url)
+        })
+        .await?;
     let server = url.trim_start_matches("https://");
-    let annotate = |set: &WorkloadObject| {
-        let annotations = &set.spec.template.metadata.annotations;
-        let earlier = annotations.get(kube_proxy::ANNOTATION);
+    let annotate = |set: &DaemonSet| {
+        let earlier = kube_proxy::template_endpoint(set);
         Ok(earlier.map(|_| kube_proxy::template_patch(server)))
     };
-    api.update(kube_proxy::DAEMON_SET, annotate).await.map(drop)
+    in_system(client)
+        .update(kube_proxy::NAME, annotate)
+        .await
+        .map(drop)
 }
 
 /// The workloads of a restored cluster count the lost pods as ready until their controllers have run, and a wait for an add-on would
 /// believe that.
 pub async fn wait_for_current_statuses(context: &Context) -> Result<(), Problem> {
-    let mut api = Api::new(&context.paths)?;
+    let client = &client::admin(&context.paths)?;
     let what = "the controllers to notice the lost pods";
     let current = wait::until(context, what, STATUS_TIMEOUT, async || {
-        let mut claimed = 0;
-        for resource in ["daemonsets", "deployments", "statefulsets"] {
-            let all: Vec<WorkloadObject> = api
-                .list(&api::cached(&format!("/apis/apps/v1/{resource}")))
-                .await?;
-            claimed += all.iter().map(WorkloadObject::ready_pods).sum::<u64>();
-        }
-        let pods: Vec<Pod> = api.list(&api::cached("/api/v1/pods")).await?;
+        let claimed = claimed_pods::<DaemonSet>(client).await?
+            + claimed_pods::<Deployment>(client).await?
+            + claimed_pods::<StatefulSet>(client).await?;
+        let pods = Api::<BriefPod>::all(client.clone())
+            .list_cached(&everything())
+            .await?;
         let ready = pods.iter().filter(|it| it.is_ready() && !it.is_static());
-        let is_current = claimed <= ready.count() as u64;
+        let is_current = claimed <= ready.count();
         wait::ready_if(is_current, "workloads count pods that no longer exist")
     });
     if let Err(problem) = current.await {
@@ -106,13 +110,33 @@ pub async fn wait_for_current_statuses(context: &Context) -> Result<(), Problem>
     Ok(())
 }
 
-pub async fn request_cpu_for_kube_proxy(context: &Context) -> Result<(), Problem> {
-    let mut api = Api::new(&context.paths)?;
-    let made = api.get(kube_proxy::DAEMON_SET).await?;
-    if let Some(patch) = made.as_ref().and_then(kube_proxy::request_patch) {
-        api.merge(kube_proxy::DAEMON_SET, &patch).await?;
+/// The ready pods of all workloads of a kind, as their controller has last counted them.
+async fn claimed_pods<K>(client: &Client) -> Result<usize, Problem>
+where
+    K: kube::Resource<DynamicType = ()> + Clone + std::fmt::Debug,
+{
+    /// A DaemonSet has only the first field, and the other kinds only the second.
+    #[derive(Clone, Debug, Default, Deserialize)]
+    #[serde(default, rename_all = "camelCase")]
+    struct Counts {
+        number_ready: usize,
+        ready_replicas: usize,
     }
-    Ok(())
+    let workloads = Api::<Slim<K, IgnoredAny, Counts>>::all(client.clone());
+    let all = workloads.list_cached(&everything()).await?;
+    Ok(all
+        .iter()
+        .map(|it| it.status.number_ready + it.status.ready_replicas)
+        .sum())
+}
+
+pub async fn request_cpu_for_kube_proxy(context: &Context) -> Result<(), Problem> {
+    let daemon_sets = in_system::<Verbatim<DaemonSet>>(&client::admin(&context.paths)?);
+    let request = |set: &Verbatim<DaemonSet>| Ok(kube_proxy::request_patch(set.json()));
+    daemon_sets
+        .update(kube_proxy::NAME, request)
+        .await
+        .map(drop)
 }
 
 /// `kubeadm init` skips the phases of disabled add-ons, but the phases themselves install them regardless.
@@ -131,7 +155,7 @@ fn calls_local_api_server(version: &str) -> bool {
 }
 
 fn local_url(context: &Context) -> Result<String, Problem> {
-    let (host, port) = api::local_endpoint(&context.paths)?;
+    let (host, port) = client::local_endpoint(&context.paths)?;
     Ok(format!("https://{}", authority(&host, port)))
 }
 
@@ -159,12 +183,14 @@ fn set_admin_server(context: &Context, url: &str) -> Result<(), Problem> {
 
 /// Points cluster-info to the endpoint. kubeadm copied the local address into it from admin.conf.
 async fn correct_cluster_info(context: &Context, url: &str) -> Result<(), Problem> {
-    let mut api = Api::new(&context.paths)?;
-    let info: ConfigMap = api.get_or_empty(cluster_info::PATH).await?;
-    let patch =
-        cluster_info::kubeconfig_patch(&info, &with_server(info.data.text("kubeconfig"), url));
-    api.merge(cluster_info::PATH, &patch).await?;
-    Ok(())
+    let maps = cluster_info::api(&client::admin(&context.paths)?);
+    let info = maps
+        .get(cluster_info::NAME)
+        .await
+        .map_err(client::problem)?;
+    let corrected = with_server(cluster_info::kubeconfig(&info)?, url);
+    let patch = cluster_info::kubeconfig_patch(&info, &corrected);
+    maps.merge(cluster_info::NAME, &patch).await.map(drop)
 }
 
 #[cfg(test)]

@@ -4,10 +4,11 @@ use super::stop::{self, MANIFEST};
 use crate::context::{Context, Done, Outcome, malformed};
 use crate::host::{files, service};
 use crate::kubeadm::{baseline, kubelet, ownership, wait};
-use crate::kubernetes::api::Api;
+use crate::kubernetes::objects::in_system;
 use crate::kubernetes::objects::kubeadm_config;
-use crate::kubernetes::types::ConfigMap;
+use crate::kubernetes::prelude::*;
 use crate::state::markers;
+use k8s_openapi::api::core::v1::ConfigMap;
 use quorate_proto::v1::{Code, Problem};
 use std::time::Duration;
 
@@ -66,11 +67,10 @@ pub async fn run(context: &Context) -> Done {
 
 /// `kubeadm upgrade` writes the API server's manifest from kubeadm-config.
 async fn update_kubeadm_config(context: &Context, servers: &[String]) -> Result<(), Problem> {
-    let mut api = Api::new(&context.paths)?;
-    let path = kubeadm_config::PATH;
+    let maps = in_system(&client::admin(&context.paths)?);
     wait::until(context, "kubeadm-config", UPDATE_TIMEOUT, async || {
         let patch = |object: &ConfigMap| kubeadm_config::etcd_patch(object, servers);
-        api.update(path, patch).await.map(drop)
+        maps.update(kubeadm_config::NAME, patch).await.map(drop)
     })
     .await
 }

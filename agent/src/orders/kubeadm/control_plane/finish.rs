@@ -14,12 +14,12 @@ use crate::kubeadm::layout::{KUBELET_SETTINGS, STATIC_PODS};
 use crate::kubeadm::{
     baseline, control_plane_role, kubelet, ownership, root_kubeconfig, security, trust, wait,
 };
-use crate::kubernetes::api::Api;
 use crate::kubernetes::local_api_server::is_rejoining;
 use crate::kubernetes::objects::nodes;
+use crate::kubernetes::prelude::*;
 use crate::orders::claims::restore_gate;
 use crate::state::{markers, restored_keys};
-use quorate_proto::v1::{Code, FinishMember, Problem};
+use quorate_proto::v1::{FinishMember, Problem};
 use std::time::Duration;
 
 /// Other clients also write to a new Node, and an API server that has just started rejects some requests.
@@ -62,12 +62,7 @@ pub async fn run(context: &Context, action: &FinishMember) -> Done {
             wait_api_server(context).await?;
             // If recovered data lacks the Node, the restarted kubelet registers it without its role.
             let node = wait::registered(context).await?;
-            if node
-                .metadata
-                .labels
-                .get(control_plane_role::CONTROL_PLANE)
-                .is_none()
-            {
+            if node.label(control_plane_role::CONTROL_PLANE).is_none() {
                 mark_control_plane(context, &config).await?;
             }
         }
@@ -139,19 +134,15 @@ async fn wait_api_server(context: &Context) -> Result<(), Problem> {
 
 /// Sets the labels, taints and annotation of a control plane, as kubeadm does.
 async fn mark_control_plane(context: &Context, config: &Config) -> Result<(), Problem> {
-    let path = nodes::node_path(&context.node()?.name);
+    let name = &context.node()?.name;
     let worker = context.node()?.worker;
-    let mut api = Api::new(&context.paths)?;
+    let nodes = nodes::api(&client::admin(&context.paths)?);
+    let taints = config.control_plane_taints();
     wait::until(context, "the Node's role label", MARK_TIMEOUT, async || {
-        let node = api.get_or_empty(&path).await?;
-        let Some(patch) = control_plane_role::patch(&node, &config.control_plane_taints(), worker)
-        else {
-            return Ok(());
-        };
-        match api.merge(&path, &patch).await? {
-            Some(_) => Ok(()),
-            None => Err(Problem::new(Code::ApiRefused, "the Node update conflicted").at(&path)),
-        }
+        let marked = nodes.update(name, |node| {
+            Ok(control_plane_role::patch(node, &taints, worker))
+        });
+        wait::ready_if(marked.await?, "the Node object does not exist")
     })
     .await
 }

@@ -9,11 +9,11 @@ use crate::host::{backups, files, service};
 use crate::kubeadm::config::Config;
 use crate::kubeadm::layout::{ADMINISTRATORS_KUBELET_FLAGS, KUBELET_FLAGS, STATIC_PODS};
 use crate::kubeadm::{baseline, etcd_manifest, kubelet, root_kubeconfig};
-use crate::kubernetes::api::Api;
 use crate::kubernetes::endpoint::KUBECONFIGS;
 use crate::kubernetes::kubeconfig::split_url;
-use crate::kubernetes::objects::nodes::pods_path;
-use crate::kubernetes::types::Pod;
+use crate::kubernetes::objects::pods;
+use crate::kubernetes::prelude::*;
+use k8s_openapi::api::core::v1::Pod;
 use quorate_proto::moves::{self, Moves};
 use quorate_proto::v1::Problem;
 use zeroize::Zeroizing;
@@ -99,24 +99,26 @@ pub async fn change_member(client: &EtcdClient, peer_url: &str) -> Result<(), Pr
 
 /// Such pods have read the machine's address when they started, as Flannel does. Only those are deleted that a controller creates again.
 pub async fn replace_host_network_pods(context: &Context) -> Result<(), Problem> {
-    let mut api = Api::new(&context.paths)?;
-    let pods: Vec<Pod> = api.list(&pods_path(&context.node()?.name)).await?;
+    let client = &client::admin(&context.paths)?;
+    let pods = pods::of_node(client, &context.node()?.name).await?;
     for pod in pods.iter().filter(|pod| is_replaced(pod)) {
-        context.say(format!("replacing {}", pod.metadata.qualified_name()));
-        api.delete(&pod.path()).await?;
+        context.say(format!("replacing {}", pod.qualified_name()));
+        pods::delete(client, pod).await?;
     }
     Ok(())
 }
 
 fn is_replaced(pod: &Pod) -> bool {
     const CONTROLLERS: [&str; 3] = ["DaemonSet", "ReplicaSet", "StatefulSet"];
-    let mut owners = pod.metadata.owner_references.iter();
-    pod.spec.host_network && owners.any(|owner| CONTROLLERS.contains(&owner.kind.as_str()))
+    let mut owners = pod.owner_references().iter();
+    pod.spec().host_network == Some(true)
+        && owners.any(|owner| CONTROLLERS.contains(&owner.kind.as_str()))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::kubernetes::testing;
     use crate::orders::testing::{context_at, write_file};
     use crate::testing::temp_root::{mode, temp_paths};
     use serde_json::json;
@@ -153,7 +155,7 @@ mod tests {
             (true, "Job", false),
         ] {
             let pod = json!({"metadata": {"ownerReferences": [{"kind": owner}]}, "spec": {"hostNetwork": host_network}});
-            assert_eq!(is_replaced(&pod.into()), expected, "{owner}");
+            assert_eq!(is_replaced(&testing::object(pod)), expected, "{owner}");
         }
     }
 }

@@ -8,11 +8,12 @@ use crate::context::Context;
 use crate::host::flags;
 use crate::kubeadm::crash_loop::API_SERVER;
 use crate::kubeadm::wait::{self, START_TIMEOUT, until};
-use crate::kubernetes::api::{self, Api};
-use crate::kubernetes::types::EndpointSlice;
+use crate::kubernetes::calls::read_text;
+use crate::kubernetes::prelude::*;
 use crate::net::http::{Call, Connection};
 use crate::net::{forward, tls_probe};
 use crate::orders::membership::before_stop::others_have_quorum;
+use k8s_openapi::api::discovery::v1::EndpointSlice;
 use quorate_proto::kubeadm::SHUTDOWN_DELAY_SECONDS;
 use quorate_proto::problem::WARNING;
 use quorate_proto::v1::{Code, Problem};
@@ -21,7 +22,6 @@ use std::time::Duration;
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::{sleep, timeout};
 
-const SERVERS: &str = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices/kubernetes";
 /// A busy API server answers within this time.
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 /// Outlasts an election in etcd, during which no API server is ready.
@@ -140,11 +140,12 @@ pub async fn forward_to_peer(context: &Context) {
 /// The other API servers, as this one knows them.
 async fn peers(context: &Context) -> Vec<SocketAddr> {
     let listed = until(context, "the API servers", PEER_TIMEOUT, async || {
-        let (own, port) = api::local_endpoint(&context.paths)?;
-        let servers: EndpointSlice = Api::new(&context.paths)?.get_or_empty(SERVERS).await?;
+        let (own, port) = client::local_endpoint(&context.paths)?;
+        let slices = Api::<EndpointSlice>::namespaced(client::admin(&context.paths)?, "default");
+        let servers = slices.find("kubernetes").await?;
         let hosts = servers
-            .endpoints
             .iter()
+            .flat_map(|slice| &slice.endpoints)
             .flat_map(|server| &server.addresses);
         let others = hosts.filter(|host| **host != own);
         Ok(Vec::from_iter(others.filter_map(|host| {
@@ -158,8 +159,8 @@ async fn ready_peer(context: &Context, peers: &[SocketAddr]) -> Option<SocketAdd
     peers.first()?;
     let found = until(context, "another API server", PEER_TIMEOUT, async || {
         for peer in peers {
-            let api = Api::via_endpoint(&context.paths, &peer.ip().to_string(), peer.port())?;
-            if api.text("/readyz", CALL_TIMEOUT).await.is_some() {
+            let server = client::via_endpoint(&context.paths, &peer.ip().to_string(), peer.port())?;
+            if let Ok(Ok(_)) = timeout(CALL_TIMEOUT, read_text(&server, "/readyz")).await {
                 return Ok(*peer);
             }
         }
@@ -170,7 +171,8 @@ async fn ready_peer(context: &Context, peers: &[SocketAddr]) -> Option<SocketAdd
 
 /// Whether an interrupted order has sent the signal.
 async fn is_shutting_down(context: &Context) -> Result<bool, Problem> {
-    let mut connection = Connection::open(&api::target(&context.paths)?, CALL_TIMEOUT).await?;
+    let mut connection =
+        Connection::open(&client::admin_target(&context.paths)?, CALL_TIMEOUT).await?;
     let answer = connection
         .call(Call::get("/readyz/shutdown"), CALL_TIMEOUT)
         .await?;
@@ -187,7 +189,7 @@ async fn may_lead_elsewhere(context: &Context) -> Option<bool> {
     if stream.local_addr().ok()?.ip() == front.ip() {
         return Some(true);
     }
-    let own = lookup_host(api::local_endpoint(&context.paths).ok()?)
+    let own = lookup_host(client::local_endpoint(&context.paths).ok()?)
         .await
         .ok()?
         .next()?;

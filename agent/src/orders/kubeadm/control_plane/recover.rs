@@ -15,10 +15,11 @@ use crate::kubeadm::command::phase;
 use crate::kubeadm::config::Config;
 use crate::kubeadm::etcd_manifest::{self, StartMode};
 use crate::kubeadm::{crash_loop, ownership, trust, wait};
-use crate::kubernetes::api::Api;
 use crate::kubernetes::objects::nodes;
-use crate::kubernetes::types::Node;
+use crate::kubernetes::prelude::*;
+use crate::kubernetes::slim::Verbatim;
 use crate::paths::Paths;
+use k8s_openapi::api::core::v1::Node;
 use quorate_proto::v1::{Problem, RecoverMember};
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
@@ -109,9 +110,9 @@ pub async fn run(context: &Context, order: &RecoverMember) -> Done {
 /// A snapshot has the taints and the CAs of its time, which may have been removed since. A failure must not stop the recovery.
 pub(super) async fn update_objects(context: &Context) {
     let attempt = async || {
-        let mut api = Api::new(&context.paths)?;
-        let untainted = untaint_all_but(&mut api, &context.cluster()?.out_of_service).await;
-        trust::publish(context, &mut api).await.and(untainted)
+        let client = &client::admin(&context.paths)?;
+        let untainted = untaint_all_but(client, &context.cluster()?.out_of_service).await;
+        trust::publish(context, client).await.and(untainted)
     };
     let what = "the out-of-service taints and the objects that name the CAs";
     if let Err(problem) = wait::until(context, what, PUBLISH_TIMEOUT, attempt).await {
@@ -119,12 +120,14 @@ pub(super) async fn update_objects(context: &Context) {
     }
 }
 
-async fn untaint_all_but(api: &mut Api, out_of_service: &[String]) -> Result<(), Problem> {
-    let all: Vec<Node> = api.list(nodes::NODES).await?;
-    for node in all {
-        if nodes::untaint(&node).is_some() && !out_of_service.contains(&node.metadata.name) {
-            let path = nodes::node_path(&node.metadata.name);
-            api.update(&path, |node| Ok(nodes::untaint(node))).await?;
+async fn untaint_all_but(client: &Client, out_of_service: &[String]) -> Result<(), Problem> {
+    let objects = nodes::api(client);
+    let tainted = |node: Verbatim<Node>| nodes::untaint(&node).map(|_| node.name_any());
+    for name in objects.list_map(&in_small_pages(), tainted).await? {
+        if !out_of_service.contains(&name) {
+            objects
+                .update(&name, |node| Ok(nodes::untaint(node)))
+                .await?;
         }
     }
     Ok(())
@@ -250,6 +253,7 @@ fn record(paths: &Paths, recovery: &str, stage: Stage) -> Result<(), Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::kubernetes::testing;
     use crate::kubernetes::testing::FakeApi;
     use crate::orders::testing::write_file;
     use crate::testing::temp_root::temp_paths;
@@ -314,7 +318,7 @@ mod tests {
     #[tokio::test]
     async fn a_restored_taint_stays_only_if_it_is_current_or_someone_elses() {
         let fake = FakeApi::start().await;
-        let api = &mut Api::new(&fake.paths).unwrap();
+        let api = &fake.kube();
         for (name, annotation, stays) in [
             ("back", nodes::TAINT_ANNOTATION, false),
             ("dead", nodes::TAINT_ANNOTATION, true),
@@ -325,7 +329,7 @@ mod tests {
             fake.put(&nodes::node_path(name), node);
             untaint_all_but(api, &["dead".to_owned()]).await.unwrap();
             assert_eq!(
-                nodes::is_tainted(&fake.get(&nodes::node_path(name)).into()),
+                nodes::is_tainted(&testing::object(fake.get(&nodes::node_path(name)))),
                 stays,
                 "{name}"
             );

@@ -9,7 +9,7 @@ use crate::host::{files, service};
 use crate::kubeadm::config::Config;
 use crate::kubeadm::wait::{self, until};
 use crate::kubeadm::{etcd_manifest, kubelet, ownership};
-use crate::kubernetes::api;
+use crate::kubernetes::client;
 use crate::kubernetes::kubelet_probe::kubelet_health;
 use crate::paths::Paths;
 use crate::state::markers;
@@ -187,7 +187,7 @@ async fn wait_api_server_stopped(context: &Context) -> Result<(), Problem> {
 
 /// It makes no TLS handshake, because a busy API server that is slow to complete one would count as closed.
 async fn wait_closed(context: &Context, limit: Duration) -> Result<(), Problem> {
-    let target = api::target(&context.paths)?;
+    let target = client::admin_target(&context.paths)?;
     let what = "the API server on this node to stop";
     until(context, what, limit, async || {
         match timeout(

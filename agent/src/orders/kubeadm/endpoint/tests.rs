@@ -3,6 +3,7 @@
 use super::*;
 use crate::kubernetes::objects::tokens::TOKENS;
 use crate::kubernetes::objects::{cluster_info, kube_proxy, kubeadm_config};
+use crate::kubernetes::testing;
 use crate::kubernetes::testing::FakeApi;
 use crate::orders::testing::{api_in_cluster, endpoint_at, eventually, kube_proxy_pod};
 use crate::testing::context::on_control_plane;
@@ -71,22 +72,22 @@ async fn updates_every_object_and_waits_for_signatures() {
     let order = move_all();
     let work = cluster::run(&context, &order);
     let signing = async {
-        let signers = || cluster_info::signer_ids(&api.get(cluster_info::PATH).into());
+        let signers = || cluster_info::signer_ids(&testing::object(api.get(cluster_info::PATH)));
         eventually(async || signers().is_empty()).await;
         // The order must not proceed without the signature.
         tokio::time::sleep(Duration::from_millis(300)).await;
-        let proxy = kube_proxy::endpoint(&api.get(kube_proxy::PATH).into()).unwrap();
+        let proxy = kube_proxy::endpoint(&testing::object(api.get(kube_proxy::PATH))).unwrap();
         assert_eq!(format_host_port(&proxy), OLD);
         sign(&api);
     };
     let (done, ()) = tokio::join!(work, signing);
     done.unwrap();
-    let view = kubeadm_config::read(&api.get(kubeadm_config::PATH).into()).unwrap();
+    let view = kubeadm_config::read(&testing::object(api.get(kubeadm_config::PATH))).unwrap();
     assert_eq!(view.endpoint, "lb.example:6443");
     assert_eq!(view.names, ["10.77.0.50", "lb.example"]);
     for location in [
-        cluster_info::endpoint(&api.get(cluster_info::PATH).into()),
-        kube_proxy::endpoint(&api.get(kube_proxy::PATH).into()),
+        cluster_info::endpoint(&testing::object(api.get(cluster_info::PATH))),
+        kube_proxy::endpoint(&testing::object(api.get(kube_proxy::PATH))),
     ] {
         assert_eq!(format_host_port(&location.unwrap()), "lb.example:6443");
     }
@@ -114,13 +115,13 @@ async fn a_concurrent_change_is_kept() {
     cluster::run(&on_control_plane(&api), &order).await.unwrap();
     let object = api.get(kubeadm_config::PATH);
     assert_eq!(object["data"]["theirs"], "kept");
-    let view = kubeadm_config::read(&object.into()).unwrap();
+    let view = kubeadm_config::read(&testing::object(object)).unwrap();
     assert_eq!(
         (view.endpoint.as_str(), view.names),
         (OLD, vec!["lb.example".to_owned()])
     );
     // Without an endpoint, the other objects are unchanged.
-    let proxy = kube_proxy::endpoint(&api.get(kube_proxy::PATH).into()).unwrap();
+    let proxy = kube_proxy::endpoint(&testing::object(api.get(kube_proxy::PATH))).unwrap();
     assert_eq!(format_host_port(&proxy), OLD);
 }
 
@@ -154,8 +155,8 @@ async fn kube_proxy_restarts_on_the_given_nodes() {
         }),
     );
     let pod = |name, endpoint| kube_proxy_pod(name, "n1", endpoint);
-    // The old pod is deleted without a grace period.
-    let path = "/api/v1/namespaces/kube-system/pods/old?gracePeriodSeconds=0";
+
+    let path = "/api/v1/namespaces/kube-system/pods/old";
     api.put(path, pod("old", ""));
     api.put(kube_proxy::PODS, json!({"items": [pod("old", "")]}));
     // Simulate the DaemonSet controller.
@@ -168,8 +169,11 @@ async fn kube_proxy_restarts_on_the_given_nodes() {
         }
     }));
     restart_proxy::run(&context, &order).await.unwrap();
-    let template = api.get(kube_proxy::DAEMON_SET)["spec"]["template"].take();
-    assert_eq!(kube_proxy::endpoint_of(&template.into()), "lb.example:6443");
+    let patched = testing::object(api.get(kube_proxy::DAEMON_SET));
+    assert_eq!(
+        kube_proxy::template_endpoint(&patched),
+        Some("lb.example:6443")
+    );
     assert_eq!(api.get(path), Value::Null);
     api.before(Box::new(|method, path, _| panic!("{method} {path}")));
     restart_proxy::run(&context, &order).await.unwrap();

@@ -1,6 +1,7 @@
 //! Tests a sequence of label and taint changes, each applied to the result of the one before.
 
 use super::*;
+use crate::kubernetes::testing;
 use crate::kubernetes::testing::merge;
 
 fn target(zone: &str, labels: &[(&str, &str)], taints: &[(&str, &str, &str)]) -> NodeConfig {
@@ -24,7 +25,7 @@ fn target(zone: &str, labels: &[(&str, &str)], taints: &[(&str, &str, &str)]) ->
 
 #[test]
 fn applies_the_desired_state_and_keeps_other_labels_and_taints() {
-    let foreign = json!({"key": "other", "effect": "NoExecute", "timeAdded": "t"});
+    let foreign = json!({"key": "other", "effect": "NoExecute", "unknown": "t"});
     let mut node = json!({
         "metadata": {"resourceVersion": "1", "labels": {"kubernetes.io/os": "linux"}},
         "spec": {"taints": [foreign]},
@@ -50,13 +51,13 @@ fn applies_the_desired_state_and_keeps_other_labels_and_taints() {
         (json!({"kubernetes.io/os": "linux"}), json!([foreign])),
     ];
     for (step, (labels, taints)) in steps.iter().zip(expected) {
-        let patch = patch(&node.clone().into(), step).unwrap();
+        let patch = patch(&testing::object(node.clone()), step).unwrap();
         assert_eq!(patch["metadata"]["resourceVersion"], "1");
         merge(&mut node, &patch);
         assert_eq!(node["metadata"]["labels"], labels);
         assert_eq!(node["spec"]["taints"], taints);
         assert_eq!(
-            super::patch(&node.clone().into(), step),
+            super::patch(&testing::object(node.clone()), step),
             None,
             "the second run changes nothing"
         );
@@ -66,7 +67,7 @@ fn applies_the_desired_state_and_keeps_other_labels_and_taints() {
 #[test]
 fn a_manually_set_label_is_kept() {
     let node = json!({"metadata": {"resourceVersion": "1", "labels": {"mine": "1"}}, "spec": {}});
-    assert_eq!(patch(&node.into(), &target("", &[], &[])), None);
+    assert_eq!(patch(&testing::object(node), &target("", &[], &[])), None);
 }
 
 #[test]
@@ -75,7 +76,7 @@ fn an_already_removed_label_is_only_dropped_from_the_annotation() {
         "metadata": {"resourceVersion": "1", "annotations": {APPLIED: "{\"labels\":[\"x\"],\"taints\":[]}"}},
         "spec": {},
     });
-    let patch = patch(&node.into(), &target("", &[], &[])).unwrap();
+    let patch = patch(&testing::object(node), &target("", &[], &[])).unwrap();
     assert_eq!(patch["metadata"]["labels"], json!({}));
     assert_eq!(
         patch["metadata"]["annotations"][APPLIED],
@@ -88,7 +89,7 @@ fn the_zone_of_a_cloud_controller_is_neither_changed_nor_removed() {
     let labels = json!({ZONE: "cloud", "failure-domain.beta.kubernetes.io/zone": "cloud"});
     let mut node = json!({"metadata": {"labels": labels}, "spec": {"providerID": "a://1"}});
     for zone in ["file", ""] {
-        let change = patch(&node.clone().into(), &target(zone, &[], &[]));
+        let change = patch(&testing::object(node.clone()), &target(zone, &[], &[]));
         merge(&mut node, &change.unwrap());
         assert_eq!(node["metadata"]["labels"], labels);
     }

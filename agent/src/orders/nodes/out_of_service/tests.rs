@@ -94,7 +94,10 @@ fn pod_path(name: &str) -> String {
 
 fn put_pods(api: &FakeApi, pods: &[Value]) {
     for pod in pods {
-        api.put(&Pod::from(pod.clone()).path(), pod.clone());
+        api.put(
+            &pod_path(pod["metadata"]["name"].as_str().unwrap()),
+            pod.clone(),
+        );
     }
     api.put(&nodes::pods_path(NODE), json!({"items": pods}));
 }
@@ -137,6 +140,14 @@ async fn pods_are_deleted_unless_they_tolerate_the_taint() {
         Some(json!("Failed")),
         "the pod is marked as failed before it is deleted"
     );
+}
+
+#[tokio::test]
+async fn a_pod_whose_tolerations_cannot_be_read_is_not_deleted() {
+    let api = api(json!([])).await;
+    put_pods(&api, &[pod("a", json!({"spec": {"tolerations": "all"}}))]);
+    assert_eq!(refusal(&api).await, "cluster-object");
+    assert!(is_there(&api, "a"));
 }
 
 fn stateful_pod(evicted_at: Option<&str>) -> Value {
@@ -216,7 +227,7 @@ async fn a_retry_after_a_kill_deletes_the_remaining_pods() {
     let api = api(json!([ours()])).await;
     put_pods(&api, &[pod("a", json!({})), pod("b", json!({}))]);
     // The first attempt had already deleted one pod.
-    api.put(&pod_path("a"), Value::Null);
+    api.remove(&pod_path("a"));
     run_taint(&api).await.unwrap();
     assert!(!is_there(&api, "b"));
 }
@@ -241,7 +252,7 @@ async fn the_lease_is_checked_again_after_a_conflict() {
 #[tokio::test]
 async fn a_node_without_a_lease_is_judged_by_its_heartbeat() {
     let api = api(json!([])).await;
-    api.put(&nodes::lease_path(NODE), Value::Null);
+    api.remove(&nodes::lease_path(NODE));
     for (heartbeat, expected) in [
         ("1970-01-01T00:00:05Z", json!([ours()])),
         ("1970-01-01T00:00:07Z", json!([])),
@@ -282,9 +293,9 @@ async fn reads_a_nodes_liveness() {
         &nodes::pods_path(NODE),
         json!({"items": [{"metadata": {"deletionTimestamp": "2026-01-01T00:00:00Z"}}]}),
     );
-    let mut client = Api::new(&api.paths).unwrap();
-    let seen = nodes::read(&mut client, NODE).await.unwrap().unwrap();
+    let client = api.kube();
+    let seen = nodes::read(&client, NODE).await.unwrap().unwrap();
     assert_eq!((seen.lease_unix_us, seen.ready), (LEASE, false));
     assert_eq!((seen.tainted, seen.terminating, seen.to_free), (true, 1, 1));
-    assert_eq!(nodes::read(&mut client, "w2").await.unwrap(), None);
+    assert_eq!(nodes::read(&client, "w2").await.unwrap(), None);
 }

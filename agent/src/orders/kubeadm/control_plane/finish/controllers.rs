@@ -3,20 +3,20 @@
 
 use crate::context::Context;
 use crate::host::files;
-use crate::json::from_yaml;
+use crate::json::parse_yaml;
 use crate::kubeadm::static_pod::Component;
 use crate::kubeadm::user_settings::Documents;
 use crate::kubeadm::{crash_loop, wait};
-use crate::kubernetes::api::Api;
-use crate::kubernetes::types::{Object, Pod};
+use crate::kubernetes::prelude::*;
 use crate::net::tls_probe;
-use quorate_proto::v1::{Code, Problem};
+use k8s_openapi::api::core::v1::{Pod, ServiceAccount};
+use quorate_proto::v1::Problem;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The controller manager creates it once all of its controllers have been initialized.
-const DEFAULT_ACCOUNT: &str = "/api/v1/namespaces/default/serviceaccounts/default";
+const DEFAULT_ACCOUNT: &str = "default";
 /// Allows three starts of the controller manager, each of which waits for the previous lease to expire.
 const START_TIMEOUT: Duration = Duration::from_secs(90);
 
@@ -33,12 +33,10 @@ pub async fn wait_started(context: &Context) -> Result<(), Problem> {
     {
         return Ok(());
     }
-    let mut api = Api::new(&context.paths)?;
+    let accounts = Api::<ServiceAccount>::namespaced(client::admin(&context.paths)?, "default");
     let works = wait::until(context, "the controllers", START_TIMEOUT, async || {
-        let account = api.get::<Object>(DEFAULT_ACCOUNT).await?;
-        account.ok_or_else(|| {
-            Problem::new(Code::NotReady, "the default ServiceAccount does not exist")
-        })
+        let exists = accounts.exists(DEFAULT_ACCOUNT).await?;
+        wait::ready_if(exists, "the default ServiceAccount does not exist")
     });
     match crash_loop::guard(context, &pods, works).await {
         Err(problem) if problem.is_permanent() => Err(problem),
@@ -69,7 +67,7 @@ pub async fn wait_serving(
 
 /// Where the component serves its health endpoint. `None` if its manifest turns that off or cannot be understood.
 fn address(component: Component, manifest: &str) -> Option<SocketAddr> {
-    let pod: Pod = from_yaml(manifest);
+    let pod: Pod = parse_yaml(manifest).ok()?;
     let flag = |name| pod.flag(name).last();
     let port = match (flag("--secure-port="), component) {
         (Some(port), _) => port.parse().ok().filter(|port| *port != 0)?,
