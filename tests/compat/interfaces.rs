@@ -7,12 +7,13 @@ use anyhow::{Context, Result, ensure};
 use prost::Message;
 use prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorSet};
 use quorate_tests::lab::eventually;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::Write;
 use std::net::TcpStream;
 
 type Names = BTreeSet<String>;
+type Protocol = BTreeMap<String, Option<String>>;
 
 fn includes(old: &Names, new: &Names) -> Result<()> {
     ensure!(!old.is_empty(), "nothing to compare");
@@ -21,17 +22,23 @@ fn includes(old: &Names, new: &Names) -> Result<()> {
     Ok(())
 }
 
-/// One line for each method, field and enum value.
-fn protocol(descriptor: &[u8]) -> Result<Names> {
+/// One line for each method, field and enum value, by its place on the wire. A reserved number has no line.
+fn protocol(descriptor: &[u8]) -> Result<Protocol> {
     fn add(
         scope: &str,
         messages: &[DescriptorProto],
         enums: &[EnumDescriptorProto],
-        to: &mut Names,
+        to: &mut Protocol,
     ) {
         for it in enums {
-            let values = it.value.iter().map(|value| (value.name(), value.number()));
-            to.extend(values.map(|value| format!("{scope}.{} {value:?}", it.name())));
+            let place = |number: i32| format!("{scope}.{} {number}", it.name());
+            let values = it.value.iter();
+            to.extend(values.map(|value| (place(value.number()), Some(value.name().to_owned()))));
+            let reserved = it
+                .reserved_range
+                .iter()
+                .flat_map(|range| range.start()..=range.end());
+            to.extend(reserved.map(|number| (place(number), None)));
         }
         for message in messages {
             let scope = format!("{scope}.{}", message.name());
@@ -41,34 +48,49 @@ fn protocol(descriptor: &[u8]) -> Result<Names> {
                     .map(|at| message.oneof_decl[at as usize].name());
                 let kind = (it.label(), it.r#type(), it.type_name(), oneof);
                 let json_name = it.json_name().replace('_', "").to_lowercase();
-                to.insert(format!("{scope}.{json_name} = {} {kind:?}", it.number()));
+                to.insert(
+                    format!("{scope} {}", it.number()),
+                    Some(format!("{json_name} {kind:?}")),
+                );
             }
+            let reserved = message
+                .reserved_range
+                .iter()
+                .flat_map(|range| range.start()..range.end());
+            to.extend(reserved.map(|number| (format!("{scope} {number}"), None)));
             add(&scope, &message.nested_type, &message.enum_type, to);
         }
     }
-    let mut names = Names::new();
+    let mut places = Protocol::new();
     for file in FileDescriptorSet::decode(descriptor)?.file {
         add(
             file.package(),
             &file.message_type,
             &file.enum_type,
-            &mut names,
+            &mut places,
         );
         for service in &file.service {
             for it in &service.method {
                 let input = (it.input_type(), it.client_streaming());
                 let output = (it.output_type(), it.server_streaming());
-                let service = service.name();
-                let method = it.name();
-                names.insert(format!("{service}/{method} {input:?} {output:?}"));
+                let place = format!("{}/{}", service.name(), it.name());
+                places.insert(place, Some(format!("{input:?} {output:?}")));
             }
         }
     }
-    Ok(names)
+    Ok(places)
 }
 
+/// The message, enum or service of a place.
+fn owner(place: &str) -> &str {
+    place.split([' ', '/']).next().unwrap_or_default()
+}
+
+/// Stored orders and JSON outputs have the names, and the frozen channel has the numbers.
 #[test]
-fn the_protocol_keeps_its_json_names_and_numbers() -> Result<()> {
+fn a_field_keeps_its_json_name_and_number_or_the_number_is_reserved() -> Result<()> {
+    let new = protocol(quorate_proto::DESCRIPTOR)?;
+    let owners = BTreeSet::from_iter(new.keys().map(|place| owner(place)));
     each(|release| {
         let old = fs::read(release.path("descriptor.bin"))?;
         // The names of types appear neither on the wire nor in JSON output.
@@ -81,14 +103,22 @@ fn the_protocol_keeps_its_json_names_and_numbers() -> Result<()> {
             (".PlannedCure", ".PlannedRepair"),
             (".HandOver", ".TransferLeadership"),
         ];
-        let rename = |line| {
+        let rename = |line: String| {
             renamed
                 .iter()
                 .filter(|_| release.commit == V0_1)
                 .fold(line, |it: String, (old, new)| it.replace(old, new))
         };
-        let old = protocol(&old)?.into_iter().map(rename).collect();
-        includes(&old, &protocol(quorate_proto::DESCRIPTOR)?)
+        for (place, line) in protocol(&old)? {
+            let (place, line) = (rename(place), line.map(rename));
+            // A message that is gone was the type of a field or a method, which this checks.
+            let is_kept = match new.get(&place) {
+                Some(today) => today.is_none() || *today == line,
+                None => !owners.contains(owner(&place)),
+            };
+            ensure!(is_kept, "{place} was {line:?}");
+        }
+        Ok(())
     })
 }
 

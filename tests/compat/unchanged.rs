@@ -2,12 +2,13 @@
 
 use crate::outputs::undecorate;
 use crate::release::{Release, V0_1, V0_2, V0_3, V0_4, V0_5, contains, json, name};
-use anyhow::{Context, Result, anyhow, bail, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use quorate_access::sessions::Share;
 use quorate_artifacts::Artifacts;
 use quorate_engine::Engine;
 use quorate_engine::agents::{AgentEvent, AgentState, Agents};
 use quorate_engine::shared::{Clock, Shared};
+use quorate_proto::limits::PROTOCOL;
 use quorate_proto::sync::lock;
 use quorate_proto::v1::coordinator_message::Message;
 use quorate_proto::v1::order::Action;
@@ -28,7 +29,7 @@ use tokio::time::{Instant, sleep};
 const OBSERVED: Duration = Duration::from_secs(600);
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 
-/// A release's agents that repeat their recorded reports, and note what they are told to do.
+/// Upgraded agents that still find what the release's agents have reported. They note what they are told to do.
 struct Recorded {
     agents: Vec<AgentState>,
     clock: Clock,
@@ -60,7 +61,7 @@ impl Agents for Recorded {
     fn send(&self, name: &str, message: CoordinatorMessage) -> Result<(), Problem> {
         if let Some(Message::Delivery(delivery)) = message.message {
             let action = delivery.order.and_then(|it| it.action);
-            // A plan asks agents of 0.4.0 which objects have been deleted, and that changes nothing.
+            // A plan asks which objects have been deleted, and that changes nothing.
             if !matches!(action, Some(Action::ListMissing(_))) {
                 let kind = action.map(|action| action.kind());
                 self.ordered().push(format!("{name}: {kind:?}"));
@@ -88,13 +89,6 @@ async fn upgrade(
     file: &str,
 ) -> Result<(PlanResponse, Vec<String>)> {
     let records = release.backup(backup)?.records;
-    let (version, protocol) = match release.commit {
-        V0_2 => ("0.2.0", 7),
-        V0_3 => ("0.3.0", 11),
-        V0_4 => ("0.4.0", 12),
-        V0_5 => ("0.5.0", 13),
-        other => bail!("{other} has no reports"),
-    };
     let mut agents = Vec::new();
     let mut reported_ms = 0;
     for path in release.list(format!("reports/{backup}"))? {
@@ -108,8 +102,7 @@ async fn upgrade(
             name,
             connected: true,
             report: Some(Arc::new(report)),
-            version: version.to_owned(),
-            protocol,
+            protocol: PROTOCOL,
             ..AgentState::default()
         });
     }

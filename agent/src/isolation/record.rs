@@ -21,8 +21,6 @@ pub struct Policy {
     pub cluster: String,
     pub fence_ms: u64,
     pub generation: u64,
-    /// Only releases up to 0.3.0 read this, and need it after a downgrade.
-    pub armed: bool,
     /// Where the control planes' own API servers listen.
     #[serde(default)]
     pub api_servers: Vec<Endpoint>,
@@ -104,7 +102,6 @@ pub fn apply_policy(paths: &Paths, policy: &Isolation) -> Result<(), Problem> {
         cluster: markers::load(paths)?.cluster_id,
         fence_ms: policy.fence_ms,
         generation: policy.generation,
-        armed: false,
         api_servers: policy.api_servers.clone(),
         // A node whose agent has not heard of the restore must find no witness.
         witnesses: if policy.restoring {

@@ -61,7 +61,7 @@ impl Signs {
         self.a_pod_answers || (self.has_renewed && !self.is_overdue)
     }
 
-    /// An overdue Lease shows that no API server hears the node. It stands in for the votes of agents that are stopped or older.
+    /// An overdue Lease shows that no API server hears the node. It stands in for the votes of agents that are stopped.
     pub fn is_lost(&self, scope: Scope, is_agreed: bool) -> bool {
         !self.show_life() && (is_agreed || self.is_overdue || scope == Scope::Dns)
     }

@@ -270,10 +270,10 @@ impl Sessions {
     }
 
     /// Queues a message for every connected node that gets one. A full queue drops it.
-    pub fn broadcast(&self, message: impl Fn(&NodeView) -> Option<CoordinatorMessage>) {
+    pub fn broadcast(&self, message: &CoordinatorMessage) {
         for entry in self.lock().values() {
-            if let Some((live, message)) = entry.live.as_ref().zip(message(&entry.view)) {
-                let _ = live.outbox.try_send(Box::new(message));
+            if let Some(live) = &entry.live {
+                let _ = live.outbox.try_send(Box::new(message.clone()));
             }
         }
     }

@@ -4,7 +4,6 @@ pub mod bridge;
 
 use quorate_access::sessions::Share;
 use quorate_artifacts::Platform;
-use quorate_planner::model::Capability;
 use quorate_proto::limits::AGENT_PACKAGE;
 use quorate_proto::v1::{
     CoordinatorMessage, EtcdView, HostFacts, KubeView, Markers, NodeReport, OrderDone,
@@ -53,10 +52,6 @@ impl AgentState {
     /// Empty until the first report.
     pub fn platform(&self) -> Platform {
         self.host().map(Platform::of).unwrap_or_default()
-    }
-
-    pub fn can(&self, skill: Capability) -> bool {
-        self.protocol >= skill.protocol()
     }
 
     /// The version of the package from which the agent was started. Older agents do not report it.

@@ -14,7 +14,7 @@ use per_cluster::PerCluster;
 use quorate_access::auth::{JoinRecord, NodeRecord, Placement};
 use quorate_planner::diagnosis::Checked;
 use quorate_planner::model::{
-    Capability, CoordinatorQuorum, DesiredState, Facts, Inputs, SteadyClock, StorageCheck, Time,
+    CoordinatorQuorum, DesiredState, Facts, Inputs, SteadyClock, StorageCheck, Time,
 };
 use quorate_planner::round;
 use quorate_planner::round::Round;
@@ -335,7 +335,7 @@ impl Shared {
         }
     }
 
-    /// The secrets that the charts of the node's cluster declare. An older agent does not mask them everywhere.
+    /// The secrets that the charts of the node's cluster declare.
     pub fn secrets_on(&self, node: &str) -> Secrets {
         match self.record_of(node) {
             Ok(Some(record)) => Secrets::of_addons(&record.spec.manifests),
@@ -352,11 +352,6 @@ impl Shared {
     /// The node's agent, if it is connected.
     pub fn connected(&self, node: &str) -> Option<AgentState> {
         self.agents.get(node).filter(|agent| agent.connected)
-    }
-
-    /// Whether the node's agent is connected, and lacks the capability.
-    pub fn is_too_old(&self, node: &str, skill: Capability) -> bool {
-        self.connected(node).is_some_and(|agent| !agent.can(skill))
     }
 
     // ---- loops

@@ -48,8 +48,10 @@ pub struct Agent {
     pub muted: bool,
     /// The session outlives the node, as it does after a power cut.
     pub lingers: bool,
-    /// The protocol of an agent of an earlier release. With 0, it does not know fencing.
+    /// The protocol of an agent of another version.
     pub protocol: Option<u32>,
+    /// It never confirms the settings of fencing.
+    pub ignores_fencing: bool,
     /// This many orders find its queue full.
     pub no_room: u32,
     pub clock_offset_ms: i64,
@@ -293,7 +295,7 @@ impl Agents for World {
         let node = node.ok_or_else(|| Problem::new(Code::AgentAway, "the agent is silent"))?;
         match message.message {
             Some(Message::Pace(pace)) => {
-                node.isolation = pace.isolation.clone().filter(|_| node.protocol != Some(0));
+                node.isolation = pace.isolation.clone().filter(|_| !node.ignores_fencing);
                 (node.paced_ms, node.beats_ms) = (pace.report_ms, pace.heartbeat_ms);
                 node.pace = pace;
             }

@@ -38,8 +38,6 @@ pub enum LeftOut {
     OnSeveralNodes,
     #[error("its path contains quorate's own volumes")]
     ContainsRoot,
-    #[error("the agent on {0} is too old")]
-    AgentTooOld(NodeName),
 }
 
 impl LeftOut {
@@ -47,7 +45,7 @@ impl LeftOut {
     pub fn may_pass(&self) -> bool {
         use LeftOut::*;
         match self {
-            Missing | Unmounted | AgentTooOld(_) => true,
+            Missing | Unmounted => true,
             Elsewhere | Block | Excluded | OnSeveralNodes | ContainsRoot => false,
         }
     }
@@ -84,10 +82,7 @@ pub fn source(cx: Inputs<'_>, claim: &Claim, mounts: &[Mount]) -> Result<NodeNam
         (_, None, Some(_)) if nodes.len() > 1 => Err(LeftOut::OnSeveralNodes),
         (_, None, Some(node)) => Ok(*node),
     }?;
-    match cx.facts.volumes.unable.contains(node) {
-        true => Err(LeftOut::AgentTooOld(node.clone())),
-        false => Ok(node.clone()),
-    }
+    Ok(node.clone())
 }
 
 pub fn bound<'a>(cx: Inputs<'a>) -> impl Iterator<Item = &'a Claim> {

@@ -3,8 +3,8 @@
 use crate::controllers::external_etcd;
 use crate::controllers::nodes::{Gate, preflight_gate};
 use crate::model::{
-    BalancerFacts, Capability, ChangeKind, DesiredNode, DesiredState, Facts, Inputs,
-    MembershipDecision, NodeName, Phase, StepKind, Time, WaitReason,
+    BalancerFacts, ChangeKind, DesiredNode, DesiredState, Facts, Inputs, MembershipDecision,
+    NodeName, Phase, StepKind, Time, WaitReason,
 };
 use crate::{etcd_servers, health};
 use serde::{Deserialize, Serialize};
@@ -121,10 +121,7 @@ fn of_node(
         ));
     }
     if facts.unadopted.contains(name) {
-        let reason = facts.missing_capability(name, Capability::Adoption);
-        return Progress::waiting(
-            reason.map_or("waiting to be adopted".into(), |it| it.to_string()),
-        );
+        return Progress::waiting("waiting to be adopted");
     }
     if known.is_marked(|markers| markers.stopped) {
         return Progress::new(Phase::Stopped, "");

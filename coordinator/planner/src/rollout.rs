@@ -18,8 +18,8 @@ mod tests;
 
 use crate::health::{self, reachable};
 use crate::model::{
-    Advance, BalancerFacts, Balancing, Capability, Decision, DesiredNode, Inputs, NodeName, Step,
-    StepKind, StoragePurpose, WaitReason,
+    Advance, BalancerFacts, Balancing, Decision, DesiredNode, Inputs, NodeName, Step, StepKind,
+    StoragePurpose, WaitReason,
 };
 use crate::safety::outage::{self, Outage};
 use crate::safety::{self, storage};
@@ -301,14 +301,12 @@ fn transfer_leadership(
             it.health.known().map(|health| health.applied),
         )
     })?;
-    let too_old = |(_, name)| facts.missing_capability(name, Capability::TransferLeadership);
-    let too_old = Decision::blocked_by(voters.clone().filter_map(too_old));
     let steps = voters.map(|(_, name)| Step::TransferLeadership {
         node: name.clone(),
         leader: member.id,
         transferee: transferee.id,
     });
-    too_old.or_else(|| Some(attempt(cx, steps.collect())))
+    Some(attempt(cx, steps.collect()))
 }
 
 /// Decides on a step about `node` that another control plane runs, or waits until one can. The only control plane runs it itself.

@@ -8,8 +8,8 @@ mod tests;
 
 use crate::health;
 use crate::model::{
-    ActiveOperation, Capability, DesiredNode, Inputs, NodeName, ShutdownTarget, Step, StepFailure,
-    StepKind, Time, WaitReason,
+    ActiveOperation, DesiredNode, Inputs, NodeName, ShutdownTarget, Step, StepFailure, StepKind,
+    Time, WaitReason,
 };
 use crate::operations::repair::signer;
 use crate::safety::outage::{self, Outage};
@@ -238,11 +238,8 @@ impl<'a> Case<'a> {
     }
 
     fn clean_up_ceph(self, agenda: &mut Agenda) -> Result<(), Hold> {
-        let Inputs { facts, desired, .. } = self.cx;
-        if self.backlog.operation_runs || desired.shutdown().is_some() {
+        if self.backlog.operation_runs || self.cx.desired.shutdown().is_some() {
             self.give_way()?;
-            let via = facts.untidy_ceph.as_ref();
-            unless(via.and_then(|via| facts.missing_capability(via, Capability::ClearNoout)))?;
         }
         agenda.steps.extend(storage::tidy(self.cx));
         Ok(())
@@ -381,7 +378,6 @@ impl<'a> Case<'a> {
                 .ok_or_else(|| Hold::GivenUp(name.clone()))?;
             self.back_off(*last, *pause_ms)?;
         }
-        unless(cx.facts.missing_capability(name, Capability::Repair))?;
         if self.work == Work::KubeletRenewal {
             unless(signer(cx, node).is_none().then_some(WaitReason::NoCaSource))?;
         } else if !self.backlog.etcd_full {
@@ -410,7 +406,6 @@ impl<'a> Case<'a> {
         self.start(agenda, |node| {
             let is_unknown = facts.node(&node.name).boot_id.known().is_none();
             unless(is_unknown.then(|| WaitReason::StateUnknown(node.name.clone())))?;
-            unless(facts.missing_capability(&node.name, Capability::Repair))?;
             unless(outage::last_of_anything(self.cx, node))
         })
     }

@@ -4,11 +4,11 @@ use super::records::ClusterRecord;
 use super::updates;
 use quorate_artifacts::Platform;
 use quorate_planner::model::{
-    Address, Balancing, Capability, DesiredEndpoint, DesiredMarkers, DesiredNode, DesiredState,
-    DesiredVolumes, Digest, EtcdPlacement, NodeName, Publishing,
+    Address, Balancing, DesiredEndpoint, DesiredMarkers, DesiredNode, DesiredState, DesiredVolumes,
+    Digest, EtcdPlacement, NodeName,
 };
-use quorate_proto::kubeadm::{first_service, security};
-use quorate_proto::v1::{Endpoint, NodeConfig};
+use quorate_proto::kubeadm::first_service;
+use quorate_proto::v1::Endpoint;
 use quorate_spec::file::Mode;
 use quorate_spec::{Spec, SpecNode};
 use serde::Serialize;
@@ -194,65 +194,6 @@ fn configure_digest(record: &ClusterRecord, node: &SpecNode) -> Option<Digest> {
         (Some(left), false) => digest(&(wanted, left)),
         (_, true) => digest(&(wanted, removed, &config.provider_id)),
     })
-}
-
-/// What the node's agent must be able to do for the settings of the cluster file.
-pub fn capabilities(spec: &Spec, node: &NodeConfig) -> impl Iterator<Item = Capability> + use<> {
-    let runs_pods = node.member || node.worker;
-    let balances =
-        (spec.virtual_ip.is_some() && node.load_balancer) || (spec.cluster.node_local && runs_pods);
-    let has_access =
-        spec.access.proxy.is_some() || (runs_pods && !spec.access.registries.is_empty());
-    let has_id = |node: &NodeConfig| !node.provider_id.is_empty();
-    let stages = spec
-        .manifests
-        .iter()
-        .any(|it| it.wait || it.chart.is_some());
-    let all = [
-        (
-            Capability::HighAvailability,
-            balances || !spec.packages.is_empty(),
-        ),
-        (
-            Capability::DualStack,
-            runs_pods && !node.secondary_address.is_empty(),
-        ),
-        (Capability::NetworkAccess, has_access),
-        (
-            Capability::ShutdownDelay,
-            node.member
-                && quorate_spec::shutdown_delay::split(&spec.cluster.kubeadm_documents)
-                    .1
-                    .is_some(),
-        ),
-        (
-            Capability::ProviderId,
-            (runs_pods && has_id(node))
-                || (node.member && spec.nodes.iter().any(|other| has_id(&other.config))),
-        ),
-        (
-            Capability::AddonSecurity,
-            node.member
-                && spec
-                    .manifests
-                    .iter()
-                    .any(|addon| !addon.pod_security.is_empty()),
-        ),
-        (
-            Capability::Entrances,
-            (spec.publishing != Publishing::Off && (node.member || node.load_balancer))
-                || (spec.https.is_some() && node.member),
-        ),
-        (Capability::StagedAddons, stages && node.member),
-        (
-            Capability::Security,
-            runs_pods
-                && security::split(&spec.cluster.kubeadm_documents)
-                    .1
-                    .is_some_and(|(section, _)| section != security::Security::OFF),
-        ),
-    ];
-    all.into_iter().filter(|it| it.1).map(|it| it.0)
 }
 
 /// The Kubernetes programs, which are installed as packages or as binaries.

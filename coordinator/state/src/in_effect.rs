@@ -12,8 +12,6 @@ pub struct InEffect {
     pub kubeadm: Groups,
     /// The versions and the files.
     pub release: Groups,
-    /// The image archives of nodes whose agents neither report nor replace them.
-    pub images: Groups,
     /// The documents from which the bootstrap or a later upload made the cluster's own objects, such as the kubelet's and kube-proxy's ConfigMaps.
     pub bootstrap: Option<Settings>,
     /// The documents changed before the bootstrap had made these objects.

@@ -39,7 +39,7 @@ pub enum OperationKind {
     Repair,
     VolumeCopy,
     VolumeSwitch,
-    /// A kind that a newer release stored. Such operations can still be listed after a downgrade.
+    /// A kind that another release has stored. Such operations can still be listed.
     #[serde(untagged)]
     Unknown(String),
 }

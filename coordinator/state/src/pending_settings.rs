@@ -6,7 +6,7 @@
 use super::in_effect::{Groups, InEffect};
 use super::records::{ClusterRecord, OrderRecord};
 use super::updates;
-use quorate_planner::model::{Capability, DesiredState, Facts, NodeName, StepKind};
+use quorate_planner::model::{DesiredState, Facts, NodeName, StepKind};
 use quorate_proto::v1::Reason;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{CheckLine, CheckName, NodeConfig, PendingSettings};
@@ -20,7 +20,6 @@ use std::collections::BTreeMap;
 const MAX_NAMES: usize = 20;
 /// The limit on nodes in an operation's record, because hundreds of these records are kept.
 const NODES_KEPT: usize = 100;
-const IMAGES: &str = "images";
 const KUBELET: &str = "KubeletConfiguration.";
 const BOOTSTRAP_TOKENS: &str = "InitConfiguration.bootstrapTokens";
 /// An upload installs an add-on that has been enabled, but never deletes one that has been disabled. Each setting comes with the name of
@@ -30,8 +29,8 @@ const ADDONS_DISABLED: [(&str, CheckName); 2] = [
     ("ClusterConfiguration.proxy.disabled", CheckName::KubeProxy),
 ];
 
-/// What is in effect once `new` and the image archives with the digest `images` have replaced those of `old`.
-pub fn after_apply(old: &ClusterRecord, new: &Spec, images: &str, facts: &Facts) -> InEffect {
+/// What is in effect once `new` has replaced the desired state of `old`.
+pub fn after_apply(old: &ClusterRecord, new: &Spec, facts: &Facts) -> InEffect {
     let Some(bootstrap_node) = &old.bootstrap_node else {
         return InEffect::default();
     };
@@ -52,33 +51,12 @@ pub fn after_apply(old: &ClusterRecord, new: &Spec, images: &str, facts: &Facts)
         groups.changed(&joined, &of(&old.spec), &of(new))
     };
     InEffect {
-        images: after_new_images(old, images, facts).images,
         install: changed(&before.install, settings::of_install),
         release: changed(&before.release, settings::of_release),
         kubeadm: (before.kubeadm).changed(&joined, &old_documents, &new_documents),
         bootstrap: (differs && !bootstrapping).then(|| bootstrap.clone()),
         bootstrapping: bootstrapping && (differs || before.bootstrapping),
     }
-}
-
-/// What is in effect once the image archives with this digest are the desired ones.
-pub fn after_new_images(old: &ClusterRecord, images: &str, facts: &Facts) -> InEffect {
-    let nodes = old.spec.nodes.iter().map(|node| &node.config);
-    let keeping =
-        nodes.filter(|it| may_have_joined(facts, it) && keeps_images(&old.spec, facts, &it.name));
-    let keeping = Vec::from_iter(keeping.map(|it| it.name.as_str()));
-    let archives = |digest: &str| Settings::from([(IMAGES.to_owned(), digest.to_owned())]);
-    InEffect {
-        images: (old.in_effect.images).changed(&keeping, &archives(&old.images), &archives(images)),
-        ..old.in_effect.clone()
-    }
-}
-
-/// Whether a node runs containers and its agent is too old to replace their images.
-fn keeps_images(spec: &Spec, facts: &Facts, node: &str) -> bool {
-    let too_old = facts.missing_capability(&NodeName(node.to_owned()), Capability::Images);
-    let node = spec.node(node);
-    too_old.is_some() && node.is_some_and(|it| it.config.member || it.config.worker)
 }
 
 /// A node that has not reported counts as joined. If it joins later, [`after_step`] corrects that.
@@ -115,9 +93,6 @@ pub fn after_step(
         if install.digest == wanted.0 && !install.images_only {
             after.install.remove(node);
         }
-        if install.images_digest == record.images {
-            after.images.remove(node);
-        }
     } else if [StepKind::UploadConfig, StepKind::UpdateCluster].contains(&done.step) {
         let uploaded = settings::of_documents(&done.order.cluster.as_ref()?.kubeadm_documents);
         let current = settings::of_documents(&record.spec.cluster.kubeadm_documents);
@@ -130,7 +105,7 @@ pub fn after_step(
         }
         after.bootstrap = (objects != current).then_some(objects);
     } else if done.step == StepKind::JoinWorker {
-        // A worker takes its kubelet settings from the ConfigMap, which an older agent does not update.
+        // A worker takes its kubelet settings from the ConfigMap.
         let used = settings::of_documents(&done.order.cluster.as_ref()?.kubeadm_documents);
         let current = settings::of_documents(&record.spec.cluster.kubeadm_documents);
         let has = keeping(KUBELET, after.bootstrap.as_ref().unwrap_or(&current), used);
@@ -171,7 +146,6 @@ fn keeping(prefix: &str, old: &Settings, mut new: Settings) -> Settings {
 enum Remedy {
     ReplaceNodes,
     ClusterObjects,
-    UpgradeAgents,
     AwaitNodes,
 }
 
@@ -180,17 +154,11 @@ pub fn of(record: &ClusterRecord, facts: &Facts, components: &[CheckLine]) -> Ve
     let spec = &record.spec;
     let in_effect = &record.in_effect;
     let documents = settings::of_documents(&spec.cluster.kubeadm_documents);
-    let too_old = |node: &NodeConfig| {
-        let known = facts.node(&NodeName(node.name.clone()));
-        known.connected && known.missing_capabilities.contains(&Capability::Update)
-    };
-    let no_rollout = spec.members().any(|it| too_old(&it.config));
     let mut lacking: BTreeMap<(Remedy, String), Vec<&str>> = BTreeMap::new();
     updates::each_lacking(record, |setting, node, reach| {
         let is_away = !node.member && !facts.node(&NodeName(node.name.clone())).connected;
         let remedy = match reach {
             Reach::Join => Remedy::ReplaceNodes,
-            Reach::Server | Reach::Node if no_rollout || too_old(node) => Remedy::UpgradeAgents,
             Reach::Node if is_away => Remedy::AwaitNodes,
             Reach::Nothing | Reach::Server | Reach::Node => return,
         };
@@ -199,24 +167,16 @@ pub fn of(record: &ClusterRecord, facts: &Facts, components: &[CheckLine]) -> Ve
             .or_default()
             .push(&node.name);
     });
-    for node in in_effect.images.0.iter().flat_map(|(_, nodes)| nodes) {
-        if keeps_images(spec, facts, node) {
-            let key = (Remedy::UpgradeAgents, IMAGES.to_owned());
-            lacking.entry(key).or_default().push(node);
-        }
-    }
     let bootstrap = in_effect.bootstrap.as_ref().unwrap_or(&documents);
     for setting in settings::differences(bootstrap, &documents) {
         let done_by_hand =
             settings::is_true(&documents, setting) && is_deleted(setting, components);
         let disables = ADDONS_DISABLED.iter().any(|it| it.0 == setting)
             && settings::is_true(&documents, setting);
-        let remedy = match disables || setting.starts_with(BOOTSTRAP_TOKENS) {
-            true => Some(Remedy::ClusterObjects),
-            false => no_rollout.then_some(Remedy::UpgradeAgents),
-        };
-        if let Some(remedy) = remedy.filter(|_| reach::is_cluster_wide(setting) && !done_by_hand) {
-            lacking.entry((remedy, setting.to_owned())).or_default();
+        let is_out_of_reach = disables || setting.starts_with(BOOTSTRAP_TOKENS);
+        if is_out_of_reach && reach::is_cluster_wide(setting) && !done_by_hand {
+            let key = (Remedy::ClusterObjects, setting.to_owned());
+            lacking.entry(key).or_default();
         }
     }
     let mut by_nodes: BTreeMap<(Remedy, Vec<&str>), Vec<&str>> = BTreeMap::new();
@@ -267,10 +227,6 @@ fn entry(remedy: Remedy, settings: &[&str], nodes: &[&str]) -> PendingSettings {
         }
         Remedy::ClusterObjects => {
             "quorate never deletes kube-proxy or CoreDNS, and creates bootstrap tokens only at bootstrap. Change them with kubectl"
-        }
-        Remedy::UpgradeAgents => {
-            "The agents of these nodes or of the control planes are too old to roll this out. Upgrade quorate-agent on them, then \
-             apply the cluster file again"
         }
         Remedy::AwaitNodes => {
             "These workers are unreachable. The coordinator updates them when they return"

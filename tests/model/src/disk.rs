@@ -15,8 +15,6 @@ const FREE_BYTES: u64 = 100 << 30;
 pub struct Disk {
     /// The node was removed from the cluster. The user of the model sets it, or deletes the node.
     pub has_left: bool,
-    /// The node's agent is from before version 0.5.0.
-    pub is_unreported: bool,
     /// The node reports that the disk of its volumes has no room.
     pub is_full: bool,
     /// The directories that have their final name, by path.

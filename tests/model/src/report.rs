@@ -37,8 +37,7 @@ impl<X> Model<X> {
                     .chain(node.wear.kubelet_certificate()),
             ),
             snapshots: node.snapshots.clone(),
-            volumes: (!node.volumes.is_unreported)
-                .then(|| node.volumes.view(pace.volumes.as_ref())),
+            volumes: Some(node.volumes.view(pace.volumes.as_ref())),
             ..NodeReport::default()
         }
     }

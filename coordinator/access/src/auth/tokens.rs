@@ -229,7 +229,7 @@ pub(super) fn hash(secret: &str) -> String {
     hex::encode(Sha256::digest(secret))
 }
 
-/// It equals the [`hash`] of no secret, so not even an older release, which takes every token for a join token, enrolls a machine with it.
+/// It equals the [`hash`] of no secret, so it enrolls no machine.
 fn push_hash(secret: &str) -> String {
     format!("push:{}", hash(secret))
 }

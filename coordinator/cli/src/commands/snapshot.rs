@@ -183,10 +183,10 @@ async fn verify(
         .await;
     let response = response.map_err(explain_version("snapshot verify"))?;
     if let Some(report) = backup.as_mut().filter(|_| decrypts) {
-        report.problems.extend(inventory::unreadable(
-            response.decryption.as_ref(),
-            &response.node,
-        ));
+        let decryption = response.decryption.iter();
+        report
+            .problems
+            .extend(decryption.flat_map(inventory::unreadable));
     }
     Ok(VerifySnapshotResponse { backup, ..response })
 }

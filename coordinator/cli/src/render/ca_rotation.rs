@@ -34,9 +34,6 @@ pub fn lists(state: &RotateCaResponse) -> String {
         let why = match reason {
             PendingReason::Unspecified => "still renewing; see quorate logs NODE agent",
             PendingReason::Away => "away; an agent moves when it returns",
-            PendingReason::TooOld => {
-                "too old to move at once; upgrade the agent, or wait up to three weeks for its next renewal"
-            }
         };
         text += &format!("  - {}: {why}\n", clean(&names));
     }

@@ -114,9 +114,7 @@ async fn a_waiting_operation_is_superseded_or_cancelled() {
 #[tokio::test]
 async fn cancel_names_the_steps_that_it_waits_for() {
     let cli = Harness::with_machines().await;
-    edit_node(&cli.world, "n1", |it| {
-        (it.hangs_at, it.protocol) = (Some("install"), Some(2))
-    });
+    edit_node(&cli.world, "n1", |it| it.hangs_at = Some("install"));
     let id = begin_apply(&cli.engine, file(1, false)).await;
     sleep_secs(5).await;
     let output = cli

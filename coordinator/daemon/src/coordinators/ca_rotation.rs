@@ -1,10 +1,9 @@
 //! Admits each stage of the CA's rotation, and has the facts and the effects of its operation.
 
-use super::{Coordinators, lock};
+use super::Coordinators;
 use quorate_planner::coordinators::{
     self as planner, CaFacts, CaStage, CoordinatorFacts, CoordinatorStep, Request,
 };
-use quorate_planner::model::Capability;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{
     CaRotationStage, Code, Problem, RenewContext, RotateCaRequest, RotationIntent,
@@ -54,24 +53,6 @@ impl Coordinators {
             return Err(Problem::new(Code::RefusedCaRotation, what)
                 .next("see quorate coordinator list, and then repeat the command"));
         }
-        // One that has never reported to this leader is judged by its machine's agent.
-        let is_old = |member: &&Member| {
-            let last = lock(&self.state.reports)
-                .get(&member.node_id)
-                .map(|(_, report)| report.ca_pin.is_empty());
-            let agent = self.engine.agent(&member.node).unwrap_or_default();
-            last.unwrap_or(agent.connected && !agent.can(Capability::RenewContext))
-        };
-        if let Some(old) = record.standbys(&facts.own).find(is_old)
-            && request.intent() != RotationIntent::RollBack
-        {
-            return Err(Problem::new(
-                Code::RefusedCaRotation,
-                "a standby is too old to follow a rotation",
-            )
-            .at(&old.node)
-            .next("quorate coordinator upgrade ./quorate-*.deb"));
-        }
         let progress = Progress {
             old_contexts: Vec::from_iter(record.members.iter().map(|member| member.node.clone())),
             ..self.ca_progress()?
@@ -120,17 +101,12 @@ impl Coordinators {
             let agent = self.engine.agent(node).unwrap_or_default();
             let silence =
                 Duration::from_millis(clock::unix_ms().unsigned_abs().abs_diff(agent.last_seen_ms));
-            agent.can(Capability::RenewForCa) && (agent.connected || silence < RECONNECT)
+            agent.connected || silence < RECONNECT
         });
         let Progress {
             shared_key,
-            mut old_contexts,
+            old_contexts,
         } = self.ca_progress()?;
-        old_contexts.retain(|node| {
-            self.engine
-                .agent(node)
-                .is_some_and(|agent| agent.can(Capability::RenewContext))
-        });
         let is_behind = |member: &&Member| {
             matches!(member.stage, Stage::Running | Stage::Leaving)
                 && self

@@ -2,7 +2,6 @@
 
 use super::Coordinators;
 use quorate_planner::coordinators::{self as planner, CoordinatorFacts, Request};
-use quorate_planner::model::Capability;
 use quorate_proto::coordinators::NODE_SUFFIX;
 use quorate_proto::token::{Address, parse_endpoint};
 use quorate_proto::v1::*;
@@ -193,13 +192,6 @@ impl Coordinators {
             )
             .next(format!("on {node}: systemctl status quorate-agent")));
         };
-        if !agent.can(Capability::Standby) {
-            return Err(Problem::new(
-                Code::RefusedAgentTooOld,
-                format!("the agent of {node} is too old"),
-            )
-            .next(format!("quorate node upgrade-agent {node}")));
-        }
         if node.len() + NODE_SUFFIX.len() > 63 {
             return Err(refused(format!(
                 "the name of a coordinator's machine can have at most {} characters",

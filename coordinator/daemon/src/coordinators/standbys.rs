@@ -1,8 +1,6 @@
 //! What the leader tells the standbys and the agents, so that a standby can take over.
 
 use super::{Coordinators, lock};
-use quorate_access::sessions::goodbye;
-use quorate_planner::model::Capability;
 use quorate_proto::v1::coordinator_message::Message;
 use quorate_proto::v1::*;
 use quorate_setup::coordinators::record::{Record, Stage};
@@ -91,15 +89,7 @@ impl Coordinators {
             let is_shared = self.state.leadership().is_some();
             let has_moved = std::mem::replace(&mut before, endpoints.clone()) != endpoints;
             if std::mem::replace(&mut was_shared, is_shared) || is_shared || has_moved {
-                let pulse = pulse(is_shared, endpoints);
-                self.sessions.broadcast(|node| {
-                    match node.protocol < Capability::Standby.protocol() {
-                        true => {
-                            has_moved.then(|| goodbye("the coordinators have changed; reconnect"))
-                        }
-                        false => Some(pulse.clone()),
-                    }
-                });
+                self.sessions.broadcast(&pulse(is_shared, endpoints));
             }
         }
     }

@@ -1,6 +1,5 @@
 //! The gRPC service for agents.
 
-mod earlier_reasons;
 pub(super) mod fetch;
 mod session;
 

@@ -15,7 +15,7 @@ use tokio_util::io::ReaderStream;
 
 const ARCHITECTURES: [&str; 2] = ["amd64", "arm64"];
 const CHUNK_BYTES: usize = 32 * 1024;
-/// The shell expands these, because sudo drops the environment. Without the variables, the line also suits an older agent.
+/// The shell expands these, because sudo drops the environment.
 const LOCATION: &str = r#"${QUORATE_ZONE:+"--zone=$QUORATE_ZONE"} ${QUORATE_PROVIDER_ID:+"--provider-id=$QUORATE_PROVIDER_ID"}"#;
 
 /// One line for any POSIX shell, or `None` if the artifacts have no agent package. Every part of it is validated or generated.

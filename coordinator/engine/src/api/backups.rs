@@ -11,9 +11,9 @@ use quorate_planner::backups::Coverage;
 use quorate_planner::history::age::Observer;
 use quorate_planner::history::schedule::{Facts, HeldSnapshot};
 use quorate_planner::history::{Identity, Point};
-use quorate_planner::model::{Capability, ClaimUid, Reading, Time};
+use quorate_planner::model::{ClaimUid, Reading, Time};
 use quorate_planner::unattended::Work;
-use quorate_proto::kubeadm::{encryption, security};
+use quorate_proto::kubeadm::encryption;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::*;
 use quorate_spec::export;
@@ -172,7 +172,6 @@ impl Engine {
         transfer: &str,
     ) -> Result<(), Problem> {
         let shared = &self.shared;
-        ensure_able(shared, &header.node)?;
         let what = header.snapshot.as_ref().map_or("keys", |it| &it.id);
         let detail = format!("{what:.64} to {:.64}", header.node);
         shared.audit(caller, "import-snapshot", detail).await?;
@@ -205,7 +204,6 @@ impl Engine {
                     .next("quorate snapshot list"),
             );
         }
-        ensure_able(shared, &node)?;
         let detail = format!("{cluster}: {snapshot:.64} of {node}");
         shared.audit(caller, "verify-snapshot", detail).await?;
         let action = Action::VerifySnapshot(VerifySnapshot {
@@ -297,43 +295,6 @@ fn merge(known: &mut Vec<FlagFile>, files: Vec<FlagFile>, node: &str) {
                 known.push(file);
             }
         }
-    }
-}
-
-/// Older agents leave out an encryption configuration that is not among the cluster file's `files`.
-pub(super) fn lacking_keys(shared: &Shared, record: &ClusterRecord) -> Option<Problem> {
-    let spec = &record.spec;
-    let is_old = |name: &str| shared.is_too_old(name, Capability::FlagFiles);
-    let node = spec
-        .members()
-        .map(|node| &node.config.name)
-        .find(|name| is_old(name))?;
-    let is_own = !spec.encrypts_secrets()
-        && security::names(&spec.cluster.kubeadm_documents, encryption::FLAG);
-    let is_listed = spec
-        .files
-        .iter()
-        .any(|file| file.content.0.contains("EncryptionConfiguration"));
-    (is_own && !is_listed).then(|| {
-        Problem::new(
-            Code::BackupIncomplete,
-            "the backups may lack the keys of the Secrets",
-        )
-        .because(format!(
-            "the agent on {node} is too old to send the encryption configuration"
-        ))
-        .next(format!("quorate node upgrade-agent {node}"))
-    })
-}
-
-fn ensure_able(shared: &Shared, node: &str) -> Result<(), Problem> {
-    match shared.is_too_old(node, Capability::Backups) {
-        true => Err(
-            Problem::new(Code::AgentTooOld, "its agent is too old for this")
-                .at(node)
-                .next(format!("quorate node upgrade-agent {node}")),
-        ),
-        false => Ok(()),
     }
 }
 

@@ -9,7 +9,7 @@ use crate::execute::interrupt;
 use crate::operations::{self, CancelRefusal};
 use crate::reconcile::failure::MAX_NAMED;
 use crate::shared::Shared;
-use quorate_planner::model::{Capability, ChangeKind};
+use quorate_planner::model::ChangeKind;
 use quorate_proto::v1::{CancelOperationRequest, CancelOperationResponse, Code, Problem};
 use quorate_state::disclosure;
 use quorate_state::{
@@ -56,11 +56,9 @@ fn finishing(shared: &Shared, operation: &OperationRecord) -> Result<Vec<String>
         ));
     }
     for pending in shared.pending_orders(&operation.cluster)? {
-        let agent = shared.connected(&pending.on);
-        let Some(agent) = agent.filter(|_| !pending.step.properties().background) else {
-            continue;
-        };
-        if !interrupt::is_cancellable(&pending) || !agent.can(Capability::Cancel) {
+        let is_awaited =
+            shared.connected(&pending.on).is_some() && !pending.step.properties().background;
+        if is_awaited && !interrupt::is_cancellable(&pending) {
             let step = pending.step.properties().description;
             let limit = pending.order.timeout_seconds;
             lines.push(format!(

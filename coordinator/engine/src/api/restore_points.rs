@@ -1,7 +1,7 @@
 //! What `status`, `check` and the metrics say of a cluster's restore points. An age is that of the oldest data that a restore would bring.
 
 use super::Engine;
-use super::backups::{Known, lacking_keys};
+use super::backups::Known;
 use crate::shared::Shared;
 use quorate_planner::history::age::lacks_a_claim;
 use quorate_planner::model::{Claim, Time};
@@ -72,10 +72,7 @@ pub fn status(shared: &Shared, record: &ClusterRecord, claims: &[Claim]) -> Opti
     let failure = (report.failures.point.clone())
         .or_else(|| report.failures.claims.values().next().cloned())
         .or_else(|| report.notice.clone());
-    let problem = failure
-        .or_else(unfinished_restore)
-        .or_else(incomplete)
-        .or_else(|| lacking_keys(shared, record));
+    let problem = failure.or_else(unfinished_restore).or_else(incomplete);
     let progress = report.progress.clone().unwrap_or_default();
     Some(BackupStatus {
         newest: newest.map(|point| SnapshotInfo {

@@ -2,9 +2,8 @@
 
 use super::Engine;
 use crate::execute::query;
-use quorate_planner::model::Capability;
 use quorate_proto::v1::order::Action;
-use quorate_proto::v1::{Code, Collect, Problem};
+use quorate_proto::v1::{Collect, Problem};
 use quorate_spec::backups::Location;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,12 +15,6 @@ const MIN_KEY_BYTES: usize = 16;
 impl Engine {
     /// A node's files for a support bundle.
     pub async fn collect(&self, node: &str) -> Result<BTreeMap<String, String>, Problem> {
-        let agent = self.shared.agents.get(node);
-        if agent.is_some_and(|it| !it.can(Capability::Collect)) {
-            let what = "its agent is too old to send more than logs";
-            let next = format!("quorate node upgrade-agent {node}");
-            return Err(Problem::new(Code::AgentTooOld, what).next(next));
-        }
         let order = self
             .shared
             .order(COLLECT_SECONDS, Action::Collect(Collect {}));

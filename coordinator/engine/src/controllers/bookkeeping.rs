@@ -11,7 +11,7 @@ use quorate_planner::model::{
 };
 use quorate_planner::operations::endpoint_rotation;
 use quorate_proto::v1::Problem;
-use quorate_state::{COORDINATOR, ClusterRecord, OperationKind, images, pending_settings};
+use quorate_state::{COORDINATOR, ClusterRecord, OperationKind, images};
 use quorate_store::Kind;
 
 /// Gives a running operation the state that its release did not store: 0.2.0 stored none for an adoption.
@@ -116,7 +116,6 @@ pub async fn record_images(
         return Ok(false);
     }
     let record = ClusterRecord {
-        in_effect: pending_settings::after_new_images(&view.record, &images, &view.facts),
         images,
         ..ClusterRecord::clone(&view.record)
     };

@@ -15,7 +15,6 @@ use quorate_access::auth::{JoinRecord, JoinState, join_refusal};
 use quorate_planner::health;
 use quorate_planner::model::{DesiredState, Facts, NodeName, Phase, StepKind};
 use quorate_planner::round::Round;
-use quorate_proto::limits::PROTOCOL;
 use quorate_proto::v1::{Code, NodeConfig, Problem};
 use quorate_spec::file::Role;
 use quorate_spec::{SpecNode, address, export};
@@ -221,12 +220,6 @@ fn new_node(
     let mut causes = Vec::from_iter(problems.map(|it| it.what));
     if placement.cluster_id != record.id {
         causes.push("its token is for an earlier cluster with this name".to_owned());
-    }
-    if agent.protocol < PROTOCOL {
-        let version = &agent.version;
-        causes.push(format!(
-            "its agent ({version}) is older than the coordinator"
-        ));
     }
     match causes.is_empty() {
         true => Ok(node),

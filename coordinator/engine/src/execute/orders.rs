@@ -20,9 +20,8 @@ use quorate_state::{ClusterRecord, OrderRecord, desired, load_balancer};
 
 use quorate_planner::controllers::virtual_ip;
 use quorate_planner::model::{
-    Address, Capability, DRAIN_SECONDS, DesiredState, EVICTED_READY_SECONDS, Facts,
-    JOB_OVERTIME_SECONDS, MANIFEST_WAIT_SECONDS, Maintenance, MembershipStep, NodeName, Step,
-    StepKind,
+    Address, DRAIN_SECONDS, DesiredState, EVICTED_READY_SECONDS, Facts, JOB_OVERTIME_SECONDS,
+    MANIFEST_WAIT_SECONDS, Maintenance, MembershipStep, NodeName, Step, StepKind,
 };
 use quorate_planner::operations::renewal;
 use quorate_proto::kubeadm::{SHUTDOWN_DELAY_SECONDS, node_endpoint};
@@ -141,9 +140,7 @@ impl<'a> OrderBuilder<'a> {
             }
         }
         let mut order = self.order(&on.0, seconds, action);
-        if self.facts.is_able(on, Capability::WithheldParts) {
-            sealed::withhold(self.record, &mut order);
-        }
+        sealed::withhold(self.record, &mut order);
         OrderRecord {
             order,
             step,

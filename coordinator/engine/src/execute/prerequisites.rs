@@ -200,7 +200,7 @@ fn port_checks(shared: &Shared, view: &View, nodes: &[NodeName]) -> Vec<(String,
     checks.collect()
 }
 
-/// Returns one result for each node. An agent that does not answer, or is too old for this order, contributes no findings.
+/// Returns one result for each node. An agent that does not answer contributes no findings.
 async fn check_ports(
     shared: Arc<Shared>,
     asks: Vec<(String, Order)>,

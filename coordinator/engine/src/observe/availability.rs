@@ -93,7 +93,7 @@ fn describe(
     notes.extend(host_note(&layout.host, desired, around));
     if layout.unknown.contains(&Part::Dns) {
         notes.push(
-            "where DNS runs is unknown: no control plane reports it, their agents are too old, or the cluster has no CoreDNS Deployment"
+            "where DNS runs is unknown: no control plane reports it, or the cluster has no CoreDNS Deployment"
                 .into(),
         );
     }

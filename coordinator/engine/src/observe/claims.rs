@@ -46,9 +46,7 @@ impl Claims {
             let claims = Claims::of(shared, record)?;
             let volumes = &claims.seen.facts.volumes;
             let is_known = volumes.listing.known().is_some() && claims.users(record).is_some();
-            let is_hopeless = record.active.shutdown().is_some()
-                || (claims.seen.desired.control_planes())
-                    .all(|it| volumes.unable.contains(&it.name));
+            let is_hopeless = record.active.shutdown().is_some();
             let is_over = is_hopeless || tokio::time::Instant::now() >= deadline;
             match is_known {
                 true if is_over || is_ready(&claims) => return Ok(claims),
@@ -71,7 +69,7 @@ pub fn unknown(record: &ClusterRecord) -> Problem {
     let name = &record.name;
     Problem::new(Code::VolumeUnknown, "the volume claims are unknown")
         .at(name)
-        .because("no API server is ready, or the agents of the control planes are older than the coordinator")
+        .because("no API server is ready, or the agents of the control planes do not report")
         .next(format!("quorate status {name}"))
 }
 

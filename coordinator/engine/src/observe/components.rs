@@ -13,7 +13,6 @@ use quorate_state::ClusterRecord;
 use quorate_state::disclosure::mask_finding;
 use std::collections::BTreeMap;
 
-/// Empty if the agents are older and do not report components.
 pub fn lines(record: &ClusterRecord, agents: &AgentStates, now: Time) -> Vec<CheckLine> {
     let mut of_cluster: Vec<&Finding> = Vec::new();
     let mut of_nodes = Vec::new();

@@ -151,8 +151,6 @@ fn node_facts(sources: &Sources<'_>, name: &NodeName, agent: Option<&AgentState>
         last_seen: Time(agent.last_seen_ms.max(sources.started_ms)),
         seen_since_start: agent.last_seen_ms >= sources.started_ms,
         preflight_fatal: preflight_fatal(sources, name),
-        missing_capabilities: missing_capabilities(agent),
-        agent_version: agent.version.clone(),
         ..NodeFacts::default()
     };
     let Some(report) = fresh_report(sources, agent) else {
@@ -180,12 +178,6 @@ fn node_facts(sources: &Sources<'_>, name: &NodeName, agent: Option<&AgentState>
     facts.oldest_issue_unix = endpoint::oldest_issue(report);
     facts.expired = endpoint::has_expired(report, sources.now);
     facts
-}
-
-fn missing_capabilities(agent: &AgentState) -> BTreeSet<Capability> {
-    Capability::all()
-        .filter(|skill| !agent.can(*skill))
-        .collect()
 }
 
 fn preflight_fatal(sources: &Sources<'_>, name: &NodeName) -> Vec<String> {

@@ -122,7 +122,7 @@ fn silent_since(node: &NodeFacts, now: Time) -> Observed<Option<Time>> {
     Observed::Known(silent.then_some(node.last_seen))
 }
 
-/// `None` if no member reports on its peers. The leader does. With older agents every member does, and one connection proves liveness.
+/// `None` if no member reports on its peers. The leader does, and one connection proves liveness.
 fn is_peer_disconnected(views: &[&AgentState], id: u64) -> Option<bool> {
     let reported: Vec<bool> = views
         .iter()

@@ -3,7 +3,7 @@
 use super::pace::recent_views;
 use crate::agents::AgentStates;
 use quorate_planner::controllers::dead;
-use quorate_planner::model::{Capability, DesiredState, Facts, NodeName, Observed, Time};
+use quorate_planner::model::{DesiredState, Facts, NodeName, Observed, Time};
 use quorate_planner::safety::availability::layout::{Group, Part};
 use quorate_planner::safety::quorum;
 use quorate_proto::v1::{
@@ -24,13 +24,12 @@ pub fn watch<'a>(
 ) -> Option<(&'a NodeName, StorageWatch)> {
     let can = |name: &&NodeName| {
         let known = facts.node(name);
-        known.connected && !known.api_ready.is(&false) && facts.is_able(name, Capability::Storage)
+        known.connected && !known.api_ready.is(&false)
     };
     let node = desired
         .control_planes()
         .map(|it| &it.name)
-        .filter(can)
-        .min_by_key(|name| facts.volumes.unable.contains(*name))
+        .find(can)
         .filter(|_| desired.has_kubernetes())?;
     Some((
         node,
@@ -58,7 +57,7 @@ pub fn ceph(spec: &Spec, view: Option<&StorageView>) -> Option<CephView> {
                 Code::StorageSilent,
                 "no control plane has reported on Ceph yet",
             )
-            .next("wait a minute; the agents must be of version 0.3.0 or later"),
+            .next("wait a minute"),
         ),
         ..CephView::default()
     };

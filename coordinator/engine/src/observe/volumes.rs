@@ -22,12 +22,8 @@ pub fn facts(sources: &Sources<'_>) -> VolumeFacts {
     });
     let roots = roots(sources.desired, listing.iter().flat_map(|it| &it.claims));
     let mut disks = BTreeMap::new();
-    let mut unable = BTreeSet::new();
     for agent in sources.agents.values() {
         let name = || NodeName(agent.name.clone());
-        if agent.report.as_ref().is_some_and(|it| it.volumes.is_none()) {
-            unable.insert(name());
-        }
         // A directory is absent only if the node has looked where it would be.
         let has_looked = |disk: &&VolumeDisk| {
             let watched = disk.watch.as_ref().filter(|_| disk.known);
@@ -39,7 +35,6 @@ pub fn facts(sources: &Sources<'_>) -> VolumeFacts {
     VolumeFacts {
         listing: listing.map_or(Observed::Unknown, Observed::Known),
         disks,
-        unable,
         running_backup: sources.running_backup.clone(),
         clock_doubt_ms: (sources.clock)
             .doubt_ms(sources.desired.volumes.keep_ms.max(MIN_UNUSED_MS)),

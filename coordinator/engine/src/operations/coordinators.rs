@@ -1,6 +1,4 @@
 //! Begins, cancels and ends the operations on the coordinators. One runs at a time, beside those of their etcd, which it may wait for.
-//!
-//! Its request has a key of its own, which a leader of release 0.3.0 neither reads nor overwrites.
 
 use super::admission;
 use crate::events::operation::Nodes;

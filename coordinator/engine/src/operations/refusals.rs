@@ -2,7 +2,6 @@
 
 use super::key_holders::KeyHolders;
 use crate::shared::Shared;
-use quorate_planner::model::{Capability, Facts, NodeName};
 use quorate_proto::v1::{Code, Problem};
 use quorate_spec::Spec;
 use quorate_state::ClusterRecord;
@@ -33,14 +32,6 @@ pub fn ensure_planned(record: &ClusterRecord, planned: u64) -> Result<(), Proble
     }
     Err(outdated_plan(&record.name, record.revision, planned)
         .next("run the command again to see the current plan"))
-}
-
-/// The refusal for a connected agent that lacks the capability.
-pub fn agent_too_old(facts: &Facts, node: &NodeName, skill: Capability) -> Option<Problem> {
-    let reason = facts.missing_capability(node, skill);
-    let reason = reason.filter(|_| facts.node(node).connected)?;
-    let problem = Problem::new(Code::RefusedAgentTooOld, reason.to_string()).at(&node.0);
-    Some(problem.next("upgrade the quorate-agent package on the node"))
 }
 
 /// Refuses the version in the cluster file.

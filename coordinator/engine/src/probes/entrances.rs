@@ -14,7 +14,7 @@ use crate::execute::query;
 use crate::observe::pace;
 use crate::shared::Shared;
 use list::{Entrance, Target};
-use quorate_planner::model::{Capability, Publishing};
+use quorate_planner::model::Publishing;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::*;
 use quorate_state::{ClusterRecord, load_balancer, services};
@@ -70,7 +70,7 @@ impl<'a> Visitor<'a> {
         let mut agents = shared.agents_of(record);
         let desired = quorate_state::desired::desired_state(record);
         pace::disconnect_silent(&mut agents, &desired, shared.now());
-        agents.retain(|_, agent| agent.connected && agent.can(Capability::Entrances));
+        agents.retain(|_, agent| agent.connected);
         Visitor {
             shared,
             record,

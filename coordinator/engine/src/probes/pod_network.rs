@@ -6,8 +6,8 @@ use crate::execute::query;
 use crate::observe::Observation;
 use crate::shared::Shared;
 use blame::Answers;
-use quorate_planner::health::{api_control_plane, api_member_where};
-use quorate_planner::model::{Capability, NodeName};
+use quorate_planner::health::api_control_plane;
+use quorate_planner::model::NodeName;
 use quorate_proto::check::{untried, warning};
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::*;
@@ -24,7 +24,6 @@ const MAX_NODES: usize = 150;
 const START_SECONDS: u32 = 85;
 /// A probe and the end take a few seconds each.
 const STAGE_SECONDS: u32 = 20;
-const OLDER_AGENT: &str = "the agent is older than the coordinator";
 
 #[derive(Clone)]
 struct Trial {
@@ -86,10 +85,8 @@ fn interrupted(name: CheckName, node: &str, cause: &str) -> Finding {
 impl Trial {
     async fn run(self) -> Result<Vec<Finding>, Problem> {
         let Observation { desired, facts, .. } = Observation::of(&self.shared, &self.record)?;
-        let is_able = |name: &NodeName| facts.is_able(name, Capability::ProbeNetwork);
-        let Some(via) = api_member_where(&facts, &desired, is_able) else {
-            let cause = api_control_plane(&facts, &desired)
-                .map_or("no API server is ready", |_| OLDER_AGENT);
+        let Some(via) = api_control_plane(&facts, &desired) else {
+            let cause = "no API server is ready";
             return Ok(vec![untried(CheckName::PodStart, "", cause)]);
         };
         let (nodes, mut findings) = self.nodes();
@@ -101,17 +98,10 @@ impl Trial {
         match self.ask(&via.0, START_SECONDS, start).await {
             Ok(started) => {
                 findings.extend(started.findings);
-                let mut pods = Vec::new();
-                for pod in started.network_nodes {
-                    let name = NodeName(pod.name.clone());
-                    // A node's answer must not send orders to another cluster.
-                    match desired.node(&name).is_some() && is_able(&name) {
-                        true => pods.push(pod),
-                        false => {
-                            findings.push(untried(CheckName::PodNetwork, &name.0, OLDER_AGENT))
-                        }
-                    }
-                }
+                // A node's answer must not send orders to another cluster.
+                let is_own = |name: &str| desired.node(&NodeName(name.to_owned())).is_some();
+                let mut pods = started.network_nodes;
+                pods.retain(|pod| is_own(&pod.name));
                 findings.extend(self.network(&pods, started.network_restricted).await);
             }
             Err(error) => findings.push(interrupted(CheckName::PodStart, "", &error.what)),

@@ -64,7 +64,7 @@ impl CoordinatorSteps {
         let nodes = progress(self.reported_nodes(), &facts, &decision);
         let id = match operation {
             None if decision.is_done => String::new(),
-            // A revocation, a restore or a leader of release 0.3.0 has begun this change.
+            // A revocation or a restore has begun this change.
             None => {
                 let kind = OperationKind::CoordinatorChange;
                 begin(

@@ -33,13 +33,6 @@ async fn the_plan_names_each_earlier_file_that_is_removed() {
         removals,
         ["file /etc/b: removed from n2; a copy stays in /var/lib/quorate-agent/earlier-files"]
     );
-
-    edit_node(&world, "n2", |it| it.protocol = Some(0));
-    let plan = plan_file(&engine, kubeadm_file(1, ONLY_A)).await;
-    assert_contains(
-        &format!("{:?}", plan.refusals),
-        "would delete the earlier `files`",
-    );
 }
 
 #[tokio::test(start_paused = true)]

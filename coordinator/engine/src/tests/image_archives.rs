@@ -37,22 +37,4 @@ async fn a_changed_archive_is_planned_and_reaches_running_nodes() {
         let (_, nothing_to_do) = apply(&engine, plain()).await.unwrap();
         assert!(nothing_to_do);
     }
-
-    // An agent that cannot replace images matters only once the archive changes. An import applies no other setting.
-    let set_old = |old: bool| edit_node(&world, "n2", |node| node.protocol = old.then_some(0));
-    let pending = async |file: &str| {
-        let ended = apply_and_wait(&engine, file.to_owned()).await;
-        let entries = ended.pending_settings.iter();
-        Vec::from_iter(
-            entries.map(|it| format!("{} on {}", it.settings.join(" "), it.nodes.join(" "))),
-        )
-    };
-    let file = kubeadm_file(1, "security: false\ninstall: {hold: false}\n");
-    let hold = "install.hold on n2";
-    set_old(true);
-    assert_eq!(pending(&file).await, [hold]);
-    *archive.0.lock().unwrap() = "newer";
-    assert_eq!(pending(&file).await, ["images install.hold on n2"]);
-    set_old(false);
-    assert!(pending(&file).await.is_empty());
 }

@@ -9,9 +9,8 @@ const NODES: [&str; 2] = ["n1", "n2"];
 const SECRET: &str = "hunter2";
 
 /// Forms a cluster with a secret in each place that is withheld, and returns what its installations and add-ons were sent as.
-async fn deliveries(protocol: Option<u32>) -> (Arc<Engine>, Vec<(Action, JoinMaterial)>) {
+async fn deliveries() -> (Arc<Engine>, Vec<(Action, JoinMaterial)>) {
     let (world, _, engine) = unformed(&NODES);
-    edit_node(&world, "n1", |it| it.protocol = protocol);
     let more = format!(
         "install: {{apt: {{uri: 'https://me:{SECRET}@apt.example/', suite: /, key: key}}}}
 kubernetes: {{addons: [secret.yaml], containerd: {{dropIns: {{auth: auth.toml}}}}}}
@@ -47,7 +46,7 @@ fn secrets_in(action: &Action) -> usize {
 
 #[tokio::test(start_paused = true)]
 async fn add_ons_drop_ins_and_the_apt_login_are_sent_beside_their_orders() {
-    let (engine, sent) = deliveries(None).await;
+    let (engine, sent) = deliveries().await;
     let restored = sent.into_iter().map(|(mut action, material)| {
         assert_eq!(secrets_in(&action), 0, "{}", action.kind());
         action.restore(&material.withheld.expect("the parts"));
@@ -55,15 +54,6 @@ async fn add_ons_drop_ins_and_the_apt_login_are_sent_beside_their_orders() {
     });
     assert_eq!(Vec::from_iter(restored), [2, 1]);
     assert_code(export_as(&engine, "operator/ann").await, "denied-export");
-}
-
-#[tokio::test(start_paused = true)]
-async fn an_agent_of_an_earlier_release_gets_whole_orders() {
-    let (_, sent) = deliveries(Some(7)).await;
-    assert_eq!(
-        Vec::from_iter(sent.iter().map(|it| secrets_in(&it.0))),
-        [2, 1]
-    );
 }
 
 /// A cluster whose worker has failed at this kind of order.

@@ -279,14 +279,6 @@ async fn a_repeated_change_of_containerd_still_drains() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_earlier_agent_gets_no_other_major_version_of_containerd() {
-    let ((world, _, engine), file) = with_containerd("1.7.24", "2.3.4").await;
-    edit_node(&world, "n2", |node| node.protocol = Some(12));
-    let refusals = plan_file(&engine, file).await.refusals;
-    assert_eq!(refusals[0].code, "refused-agent-too-old", "{refusals:?}");
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_node_is_uncordoned_after_its_update_has_failed() {
     let (world, _, engine) = formed(1).await;
     edit_node(&world, "n4", |it| it.refuses = Some("update-node"));

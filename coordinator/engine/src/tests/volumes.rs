@@ -238,12 +238,11 @@ impl NewSite {
         self.engine.import_volume(WHO, header, uid).await
     }
 
-    fn request(&self, local_claims: bool) -> PlanRequest {
+    fn request(&self) -> PlanRequest {
         PlanRequest {
             restore: Some(Restore {
                 cluster_id: self.cluster_id.clone(),
                 snapshot: ID.to_owned(),
-                local_claims,
                 ..Restore::default()
             }),
             ..plan_request(kubeadm_file(1, STORAGE))
@@ -251,7 +250,7 @@ impl NewSite {
     }
 
     async fn restore(&self) {
-        let operation = accepted(submit(&self.engine, WHO, self.request(true))).await;
+        let operation = accepted(submit(&self.engine, WHO, self.request())).await;
         done(&self.engine, &operation).await;
         sleep_secs(60).await;
     }
@@ -302,18 +301,6 @@ async fn a_restored_pod_waits_until_all_its_data_is_whole_or_a_person_accepts_no
     await_pod(world, "path").await;
     assert_eq!(site.running(), ["pair", "path", "whole"]);
     assert_eq!(violations(world), "");
-}
-
-#[tokio::test(start_paused = true)]
-async fn an_old_agent_restores_only_a_backup_that_lists_no_claim_on_a_disk() {
-    let site = NewSite::after_loss(Arc::new(round::next)).await;
-    edit_node(&site.world, "n2", |node| node.volumes.is_unreported = true);
-    sleep_secs(60).await;
-    let refused = accepted(site.engine.plan(WHO, site.request(true))).await;
-    assert_contains(&format!("{:?}", refused.refusals), "the agent on n2");
-    let warned = accepted(site.engine.plan(WHO, site.request(false))).await;
-    assert_eq!(warned.refusals, []);
-    assert_contains(&warned.warnings.join("\n"), "on n2 are older than 0.5.0");
 }
 
 /// The planner takes the holds of a restore for others, and an agent takes a part of an archive for the whole.

@@ -3,8 +3,7 @@
 use crate::health;
 use crate::membership::removal::awaited_replacement;
 use crate::model::{
-    Capability, DesiredNode, DesiredState, Facts, Formation, Inputs, Markers, Step, StepKind,
-    WaitReason,
+    DesiredNode, DesiredState, Facts, Formation, Inputs, Markers, Step, StepKind, WaitReason,
 };
 use std::collections::BTreeSet;
 
@@ -60,9 +59,6 @@ pub fn join_step(cx: Inputs<'_>, node: &DesiredNode) -> Result<Option<Step>, Wai
         |it: &DesiredNode, test: fn(&Markers) -> bool| facts.node(&it.name).is_marked(test);
     if is_marked(node, |it| it.finished) {
         return Ok(None);
-    }
-    if let Some(wait) = facts.missing_capability(&name, Capability::ExternalEtcd) {
-        return Err(wait);
     }
     let finished = || {
         desired

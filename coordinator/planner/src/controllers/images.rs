@@ -2,8 +2,8 @@
 
 use crate::health::{installed, joined};
 use crate::model::{
-    Capability, DesiredNode, DesiredState, Facts, MembershipDecision, MembershipStep, Step,
-    StepKind, WaitReason,
+    DesiredNode, DesiredState, Facts, MembershipDecision, MembershipStep, Step, StepKind,
+    WaitReason,
 };
 
 /// Whether the node has imported another set of archives than the desired one.
@@ -17,13 +17,10 @@ fn are_outdated(facts: &Facts, node: &DesiredNode) -> bool {
 
 /// Whether the node lacks images that it is able to import.
 pub fn are_due(facts: &Facts, node: &DesiredNode) -> bool {
-    let known = facts.node(&node.name);
-    let able = known.connected && !known.missing_capabilities.contains(&Capability::Images);
-    able && are_outdated(facts, node)
+    facts.node(&node.name).connected && are_outdated(facts, node)
 }
 
-/// An older agent would repeat the whole installation on a running node, and import nothing. A joined node waits for the end of an
-/// operation, so that a broken archive cannot make that fail.
+/// A joined node waits for the end of an operation, so that a broken archive cannot make that fail.
 pub(super) fn step(facts: &Facts, desired: &DesiredState, node: &DesiredNode) -> Option<Step> {
     let known = facts.node(&node.name);
     if desired.operation.is_some() && known.is_marked(|it| it.finished || it.worker) {
@@ -113,14 +110,13 @@ mod tests {
     }
 
     #[test]
-    fn running_control_planes_import_new_archives_in_turn_unless_their_agent_is_too_old() {
-        let mut facts = healthy(3);
+    fn running_control_planes_import_new_archives_in_turn() {
+        let facts = healthy(3);
         let desired = with_new_images(3);
-        node_mut(&mut facts, "n3").missing_capabilities = [Capability::Images].into();
         assert_eq!(outcome(&facts, &desired), Outcome::Working);
         let stages = unroll(&facts, &desired, NOW).into_iter();
         let steps = Vec::from_iter(stages.map(|stage| stage.steps));
-        assert_eq!(steps, [[import("n1")], [import("n2")]]);
+        assert_eq!(steps, [[import("n1")], [import("n2")], [import("n3")]]);
     }
 
     #[test]

@@ -4,8 +4,8 @@ use super::{balancer, external_etcd, images, local_proxy, objects, virtual_ip};
 use crate::health::{self, api_control_plane, installed, joined};
 use crate::membership::{bootstrap, join::JOINER_DOWN_MS};
 use crate::model::{
-    Balancing, Capability, ChangeKind, DesiredNode, DesiredState, EtcdPlacement, Facts, Formation,
-    Inputs, Markers, MemberList, NodeName, ObjectFacts, Step, StepKind, Time,
+    Balancing, ChangeKind, DesiredNode, DesiredState, EtcdPlacement, Facts, Formation, Inputs,
+    Markers, MemberList, NodeName, ObjectFacts, Step, StepKind, Time,
 };
 use std::collections::BTreeSet;
 
@@ -78,9 +78,7 @@ fn node_step(cx: Inputs<'_>, node: &DesiredNode, shared: &Shared<'_>) -> Option<
         return None;
     }
     if facts.unadopted.contains(name) {
-        let able = facts.is_able(name, Capability::Adoption);
-        return (able && !desired.is_being_removed(name))
-            .then(|| Step::Adopt { node: name.clone() });
+        return (!desired.is_being_removed(name)).then(|| Step::Adopt { node: name.clone() });
     }
     let lock = facts.membership_lock.as_ref();
     if lock.is_some_and(|it| &it.node == name) {
@@ -129,8 +127,7 @@ fn node_step(cx: Inputs<'_>, node: &DesiredNode, shared: &Shared<'_>) -> Option<
         return install_step(facts, node, shared);
     }
     if !has_packages {
-        let able = facts.is_able(name, Capability::HighAvailability);
-        return able.then(|| Step::AddPackages { node: name.clone() });
+        return Some(Step::AddPackages { node: name.clone() });
     }
     if let Some(step) = balancer_step().or_else(|| images::step(facts, desired, node)) {
         // The preflight checks of a node that has connected late would find the virtual IP in use.
@@ -171,7 +168,6 @@ fn cleanup_step(facts: &Facts, desired: &DesiredState, node: &DesiredNode) -> St
         && facts
             .node(&name)
             .is_marked(|markers| markers.finished && !markers.stopped)
-        && facts.is_able(&name, Capability::Rejoin)
         && failure.is_none_or(|failure| failure.attempts < DISCARD_ATTEMPTS);
     match keeps_pods {
         true => Step::DiscardMember { node: name },
@@ -304,7 +300,7 @@ fn joins_via(facts: &Facts, desired: &DesiredState) -> Option<NodeName> {
     let via = api_control_plane(facts, desired).filter(|_| endpoint_serves(facts, desired));
     // A joining node takes its address from cluster-info.
     let switched = |it: &ObjectFacts| it.kubeadm == desired.node_endpoint().to_string();
-    via.filter(|via| !objects::uploads_config(facts, desired, via))
+    via.filter(|_| !objects::uploads_config(facts, desired))
         .filter(|_| !desired.switching_nodes || facts.objects.known().is_some_and(switched))
 }
 

@@ -3,7 +3,7 @@
 use super::{images, volumes};
 use crate::health::{api_control_plane, joined, serves};
 use crate::model::{
-    Capability, DesiredNode, DesiredState, Facts, Inputs, Markers, NodeName, Step, StepKind,
+    DesiredNode, DesiredState, Facts, Inputs, Markers, NodeName, Step, StepKind,
     UNREACHABLE_AFTER_MS,
 };
 
@@ -28,7 +28,6 @@ pub fn steps(cx: Inputs<'_>) -> Vec<Step> {
     // Only an apply introduces quorate's placement to a cluster.
     if let Some(dns) = facts.dns.known().filter(|it| !it.spread)
         && (dns.managed || !desired.as_adopted)
-        && facts.is_able(&via, Capability::HighAvailability)
     {
         let via = via.clone();
         steps.push(match dns.managed && !facts.verify_balancer {
@@ -36,7 +35,7 @@ pub fn steps(cx: Inputs<'_>) -> Vec<Step> {
             false => Step::PlaceDns { via },
         });
     }
-    if uploads_config(facts, desired, &via) {
+    if uploads_config(facts, desired) {
         steps.push(Step::UploadConfig { via: via.clone() });
     } else if lacks_addons(facts, desired)
         && !images::are_pending(facts, desired)
@@ -114,7 +113,7 @@ fn configure_node(
 }
 
 /// Whether kubeadm's ConfigMaps are updated now: only ahead of a join or an add-on, which may depend on them.
-pub fn uploads_config(facts: &Facts, desired: &DesiredState, via: &NodeName) -> bool {
+pub fn uploads_config(facts: &Facts, desired: &DesiredState) -> bool {
     let joins = |node: &DesiredNode| {
         facts
             .node(&node.name)
@@ -122,7 +121,5 @@ pub fn uploads_config(facts: &Facts, desired: &DesiredState, via: &NodeName) -> 
             && node.runs_workloads()
             && !desired.is_being_removed(&node.name)
     };
-    facts.config_changed
-        && facts.is_able(via, Capability::UploadConfig)
-        && (desired.manifests.is_some() || desired.nodes.iter().any(joins))
+    facts.config_changed && (desired.manifests.is_some() || desired.nodes.iter().any(joins))
 }

@@ -6,7 +6,7 @@
 use super::limits::MAX_ORDERS_PER_NODE;
 use crate::health;
 use crate::membership::orphans::Disposition;
-use crate::model::{Capability, DesiredState, Facts, NodeName, Step, StepKind, Time};
+use crate::model::{DesiredState, Facts, NodeName, Step, StepKind, Time};
 
 /// The orphaned Node objects, and what happens to each.
 pub fn objects<'a>(
@@ -39,8 +39,7 @@ pub fn steps(facts: &Facts, desired: &DesiredState, now: Time) -> Vec<Step> {
     if names.is_empty() || !desired.has_kubernetes() {
         return Vec::new();
     }
-    let via = health::api_control_plane(facts, desired);
-    let Some(via) = via.filter(|it| facts.is_able(it, Capability::RemoveUnstarted)) else {
+    let Some(via) = health::api_control_plane(facts, desired) else {
         return Vec::new();
     };
     let step = |name: &NodeName| Step::DeleteNode {

@@ -342,10 +342,9 @@ fn a_survivor_of_a_recovery_is_reset_only_if_it_cannot_rejoin_as_it_is() {
     };
     assert_eq!(step(kubeadm(2), |_| ()), Some(StepKind::DiscardMember));
     assert_eq!(step(desired(2), |_| ()), Some(StepKind::Reset));
-    let obstacles: [fn(&mut Facts); 4] = [
+    let obstacles: [fn(&mut Facts); 3] = [
         |facts| facts.survivors.clear(),
         |facts| markers_mut(node_mut(facts, "n2")).finished = false,
-        |facts| node_mut(facts, "n2").missing_capabilities = [Capability::Rejoin].into(),
         |facts| fail(facts, "n2", StepKind::DiscardMember, MAX_ATTEMPTS - 1),
     ];
     for obstacle in obstacles {

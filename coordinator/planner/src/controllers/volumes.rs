@@ -56,10 +56,8 @@ pub fn holds_change(cx: Inputs<'_>) -> bool {
 pub fn precede_addons(cx: Inputs<'_>) -> bool {
     let wanted = &cx.desired.volumes;
     let volumes = &cx.facts.volumes;
-    let mut reporters = cx.desired.control_planes();
-    let can_list = reporters.all(|node| !volumes.unable.contains(&node.name));
     match volumes.listing.known() {
-        None => can_list && (wanted.has_class || wanted.is_restoring),
+        None => wanted.has_class || wanted.is_restoring,
         Some(listing) => {
             (wanted.has_class && listing.class == LocalClass::Absent)
                 || (wanted.is_restoring && releases(cx).is_some())
@@ -149,7 +147,6 @@ fn provision(cx: Inputs<'_>, claim: &Claim) -> Option<ClaimChange> {
     let failure = facts.failure(StepKind::TendDirectories, node);
     let cannot_serve = cx.desired.node(node).is_none()
         || cx.desired.is_being_removed(node)
-        || facts.volumes.unable.contains(node)
         || facts.node(node).is_silent(SILENT_MS, cx.now)
         || (!is_made && failure.is_some_and(|it| it.attempts >= MAX_ATTEMPTS));
     match cannot_serve {

@@ -94,13 +94,6 @@ fn a_second_set_of_cas_is_discarded() {
 }
 
 #[test]
-fn an_old_agent_does_not_join() {
-    let (mut facts, desired) = installed();
-    node_mut(&mut facts, "n4").missing_capabilities = [Capability::ExternalEtcd].into();
-    assert!(awaited(&facts, &desired, "n4").starts_with("AgentTooOld"));
-}
-
-#[test]
 fn api_servers_follow_one_at_a_time_and_out_of_the_balancers() {
     let (facts, desired) = using(&[1, 2, 3]);
     assert!(next(inputs(&facts, &desired, NOW)).is_idle());

@@ -51,8 +51,7 @@ pub fn has_left(cx: Inputs<'_>, node: &NodeName) -> bool {
 fn after_restore(cx: Inputs<'_>, claim: &Claim) -> Data {
     let volumes = &cx.facts.volumes;
     let nodes = Vec::from_iter(cx.desired.workload_nodes().map(|node| &node.name));
-    let may_report =
-        |node: &&NodeName| cx.facts.node(node).enrolled && !volumes.unable.contains(*node);
+    let may_report = |node: &&NodeName| cx.facts.node(node).enrolled;
     // If something else has replaced the placeholder, a pod may have filled the path since.
     let is_untouched = claim.hold.as_ref().is_some_and(|hold| hold.stopped);
     let contents = |node: &NodeName| {

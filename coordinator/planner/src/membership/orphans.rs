@@ -13,7 +13,7 @@
 use super::join::adopt;
 use super::removal::release_or_wait;
 use crate::model::{
-    Capability, ChangeKind, DesiredState, Facts, Inputs, Member, MemberList, MembershipChange,
+    ChangeKind, DesiredState, Facts, Inputs, Member, MemberList, MembershipChange,
     MembershipDecision, MembershipStep, NodeName, StepKind, Time, UNREACHABLE_AFTER_MS,
     VoterRemoval, WaitReason,
 };
@@ -199,10 +199,6 @@ fn removal_step(
     // The learner of a failed join may have started.
     let orphaned = desired.by_peer_url(&member.peer_url).is_none();
     let unstarted = !is_requested(desired, member) && (orphaned || !member.learner);
-    let old = facts.missing_capability(&via, Capability::RemoveUnstarted);
-    if let Some(old) = old.filter(|_| unstarted) {
-        return Err(vec![old]);
-    }
     Ok(MembershipStep::Remove {
         node: node.clone(),
         via,

@@ -8,9 +8,8 @@ pub use silence::*;
 
 use super::step::StoragePurpose;
 use super::{
-    Capability, Digest, EtcdFacts, Formation, IndexedVec, Keyed, Member, MemberList,
-    MembershipChange, NodeName, Observed, PendingPatch, ServiceFacts, StepKind, Time, VolumeFacts,
-    WaitReason,
+    Digest, EtcdFacts, Formation, IndexedVec, Keyed, Member, MemberList, MembershipChange,
+    NodeName, Observed, PendingPatch, ServiceFacts, StepKind, Time, VolumeFacts, WaitReason,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -131,9 +130,6 @@ pub struct NodeFacts {
     /// Whether a renewable certificate has expired.
     pub expired: Observed<bool>,
     pub liveness: Liveness,
-    /// The capabilities that its agent is too old to have.
-    pub missing_capabilities: BTreeSet<Capability>,
-    pub agent_version: String,
     /// The version of the package from which the running agent was started.
     pub agent_package: Observed<String>,
 }
@@ -396,20 +392,6 @@ impl Facts {
     /// A running step of this kind, for any node.
     pub fn running_step(&self, kind: StepKind) -> Option<&RunningStep> {
         self.running.iter().find(|run| run.kind == kind)
-    }
-
-    /// Whether the node's agent is not known to lack this capability.
-    pub fn is_able(&self, node: &NodeName, skill: Capability) -> bool {
-        !self.node(node).missing_capabilities.contains(&skill)
-    }
-
-    /// The reason to wait, if the node's agent lacks this capability.
-    pub fn missing_capability(&self, node: &NodeName, skill: Capability) -> Option<WaitReason> {
-        (!self.is_able(node, skill)).then(|| WaitReason::AgentTooOld {
-            node: node.clone(),
-            version: self.node(node).agent_version.clone(),
-            skill,
-        })
     }
 
     /// Whether the node is in service although no agent is enrolled on it, as in an adopted cluster. Nothing waits for such a node.

@@ -3,15 +3,13 @@
 
 use super::{NodeName, Observed, Time};
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct VolumeFacts {
     pub listing: Observed<Listing>,
     /// The disks that are known now.
     pub disks: BTreeMap<NodeName, Disk>,
-    /// The nodes whose agents are known to be too old for volumes.
-    pub unable: BTreeSet<NodeName>,
     /// The ID of the running backup, which needs its outgoing directories.
     pub running_backup: Option<String>,
     /// By how much the clock may overstate the age of a directory.

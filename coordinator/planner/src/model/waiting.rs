@@ -2,7 +2,7 @@
 
 mod messages;
 
-use super::node::{Capability, NodeName};
+use super::node::NodeName;
 use messages::{in_use, retry, seconds};
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -223,12 +223,6 @@ pub enum WaitReason {
     TokensSpreading { remaining_ms: u64 },
     #[error("{0} has not finished its current step")]
     StepRunning(NodeName),
-    #[error("the agent on {node} ({version}) is older than this coordinator and cannot {}: upgrade the package quorate-agent there", .skill.ability())]
-    AgentTooOld {
-        node: NodeName,
-        version: String,
-        skill: Capability,
-    },
     /// A dead node has returned, and its old pods have not terminated yet.
     #[error("{node} has returned, and {pods} of its old pods are still terminating")]
     PodsTerminating { node: NodeName, pods: u32 },

@@ -45,12 +45,8 @@ mod tests {
     fn a_node_of_an_adopted_cluster_is_never_installed_or_joined() {
         let (mut facts, desired, node) = being_adopted();
         facts.nodes.insert(node.clone(), fresh_node());
-        let steps = |facts: &Facts| round::next(facts, &desired, NOW).steps;
-        assert_eq!(steps(&facts), [Step::Adopt { node: node.clone() }]);
-        node_mut(&mut facts, &node.0)
-            .missing_capabilities
-            .insert(Capability::Adoption);
-        assert_eq!(steps(&facts), []);
+        let steps = round::next(&facts, &desired, NOW).steps;
+        assert_eq!(steps, [Step::Adopt { node }]);
     }
 
     #[test]

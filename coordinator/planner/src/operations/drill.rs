@@ -14,8 +14,8 @@ use super::{Operation, Planned};
 use crate::controllers::virtual_ip;
 use crate::health::{self, balancers, reachable};
 use crate::model::{
-    Advance, BalancerFacts, Balancing, Capability, Decision, DesiredNode, DesiredState, Drill,
-    DrillTarget, Facts, Inputs, NodeName, Outcome, Step, StepKind, StoragePurpose, WaitReason,
+    Advance, BalancerFacts, Balancing, Decision, DesiredNode, DesiredState, Drill, DrillTarget,
+    Facts, Inputs, NodeName, Outcome, Step, StepKind, StoragePurpose, WaitReason,
 };
 use crate::safety::{self, storage};
 
@@ -96,13 +96,6 @@ pub fn blockers(facts: &Facts, desired: &DesiredState, drill: &Drill) -> Vec<Wai
         if !facts.node(name).connected {
             blockers.push(WaitReason::Offline(name.clone()));
         }
-        blockers.extend(facts.missing_capability(name, Capability::Drill));
-    }
-    if drill.part == DrillTarget::Volume {
-        blockers.extend(facts.missing_capability(&drill.observer, Capability::Storage));
-    }
-    if drill.part.cuts_network() {
-        blockers.extend(facts.missing_capability(&drill.node, Capability::NetworkDrill));
     }
     blockers.dedup();
     let members = match facts.member_list() {

@@ -9,8 +9,8 @@
 use super::{Operation, Planned, update};
 use crate::health::{self, reachable};
 use crate::model::{
-    Advance, Capability, ChangeKind, ClusterKey, Decision, DesiredNode, DesiredState, Inputs,
-    KeyPart, KeyRotation, KeyStage, NodeName, Step, StepKind, Time, WaitReason,
+    Advance, ChangeKind, ClusterKey, Decision, DesiredNode, DesiredState, Inputs, KeyPart,
+    KeyRotation, KeyStage, NodeName, Step, StepKind, Time, WaitReason,
 };
 use crate::progress::Progress;
 use crate::rollout::{self, Batch, NodeState, Rollout};
@@ -95,14 +95,6 @@ pub fn needs_drain(rotation: &KeyRotation, cx: Inputs<'_>, node: &NodeName) -> b
         && rotation.drained.as_ref() != Some(node)
         && (has_begun || !cx.facts.cordoned.contains(node))
         && workers.any(|other| other.name != *node && rotation.nodes.contains(&other.name))
-        && can_drain(cx)
-}
-
-/// Any control plane may get the order, and an older agent would evict every pod.
-pub fn can_drain(cx: Inputs<'_>) -> bool {
-    cx.desired
-        .control_planes()
-        .all(|node| cx.facts.is_able(&node.name, Capability::SelectiveDrain))
 }
 
 impl Operation for KeyRotation {

@@ -24,7 +24,7 @@ use crate::rollout::attempt;
 use crate::safety::{outage, storage};
 use std::collections::{BTreeMap, BTreeSet};
 use work::Work;
-pub use work::{agents_are_too_old, has_returned, is_left_behind};
+pub use work::{has_returned, is_left_behind};
 
 /// The steps that leave a node or the cluster between two states until they end.
 const CHANGES: [StepKind; 5] = [

@@ -92,7 +92,7 @@ pub fn can_be_copied(cx: Inputs<'_>, claim: &Claim) -> bool {
     let sources = [VolumeSource::Own, VolumeSource::Path, VolumeSource::Driver];
     let is_up = |node: &NodeName| {
         let known = cx.facts.node(node);
-        (known.connected || known.may_reconnect(cx.now)) && !cx.facts.volumes.unable.contains(node)
+        known.connected || known.may_reconnect(cx.now)
     };
     claim.phase == ClaimPhase::Bound
         && claim.hold.is_none()

@@ -20,7 +20,7 @@ pub fn successor(removal: &Removal) -> Option<(&NodeName, &str)> {
 /// Whether the claim has yet to move to the node's successor.
 pub fn is_carried(cx: Inputs<'_>, removal: &Removal, claim: &Claim) -> bool {
     let can_be_read = match claim.source {
-        VolumeSource::Own | VolumeSource::Path => !cx.facts.volumes.unable.contains(&removal.node),
+        VolumeSource::Own | VolumeSource::Path => true,
         VolumeSource::Elsewhere | VolumeSource::Driver | VolumeSource::Block => false,
     };
     let path = claim
@@ -136,7 +136,6 @@ pub fn removal_blocker(cx: Inputs<'_>, removal: &Removal) -> Option<WaitReason> 
     if volumes.listing.known().is_none() {
         let may_have_volumes = match volumes.disks.get(&removal.node) {
             Some(disk) => !disk.directories.is_empty() || !disk.paths.is_empty(),
-            None if volumes.unable.contains(&removal.node) => false,
             None => cx.desired.volumes.has_class,
         };
         let is_carrying = removal.carries_volumes && !removal.dead;

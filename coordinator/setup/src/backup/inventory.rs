@@ -111,16 +111,7 @@ pub fn outside(contents: &Contents, keys: &[Key]) -> BTreeSet<String> {
 }
 
 /// One problem for each key that the backup lacks.
-pub fn unreadable(decryption: Option<&Decryption>, node: &str) -> Vec<Problem> {
-    let Some(decryption) = decryption else {
-        let problem = Problem::new(
-            Code::AgentTooOld,
-            "it is unknown whether the backup's keys read its Secrets",
-        );
-        return vec![problem.at(node).next(format!(
-            "upgrade the coordinator, and run: quorate node upgrade-agent {node}"
-        ))];
-    };
+pub fn unreadable(decryption: &Decryption) -> Vec<Problem> {
     let problem = |(key, count): (&String, &u64)| {
         Problem::new(Code::BackupIncomplete, format!("the backup's keys cannot decrypt {count} of its objects"))
             .because(format!("they need the key {key}, which a control plane's file lacked, or which an agent older than 0.4.0 has left out"))

@@ -10,7 +10,6 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 
-/// A key of its own, because release 0.3.0 drops unknown fields when it rewrites the list.
 const DNS_NAMES: &str = "coordinators-dns-names";
 
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]

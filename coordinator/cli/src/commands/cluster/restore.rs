@@ -174,10 +174,8 @@ pub async fn restore(
         cluster_id: source.point.cluster_id.clone(),
         snapshot: snapshot.id.clone(),
         defaults: defaults.into(),
-        flag_files: !contents.flag_files.is_empty(),
         key_rotation: stored.key_rotation,
         issued_certificate: stored.issued_certificate,
-        local_claims: volumes.are_known_to_exist(),
         point: source.point.id.clone(),
         rehearsal: backup.is_rehearsal(),
     });

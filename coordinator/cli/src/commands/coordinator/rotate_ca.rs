@@ -134,7 +134,7 @@ impl Rotation<'_> {
         state.map_err(explain_version("coordinator rotate-ca"))
     }
 
-    /// Waits until only those agents are left that are away or too old.
+    /// Waits until only those agents are left that are away.
     async fn wait_for_agents(&mut self) -> Outcome<RotateCaResponse> {
         let begun = Instant::now();
         let mut last_moving = begun;

@@ -4,6 +4,7 @@ use super::data::{with_database, with_local_volumes};
 use super::*;
 use quorate_engine::testing::harness::count_received;
 use quorate_planner::application::ChangeStep;
+use quorate_planner::model::VolumeSource;
 use quorate_setup::backup::key;
 
 fn accepting(no_copy: bool, no_backup: bool) -> DeployApplicationRequest {
@@ -67,15 +68,19 @@ async fn a_failed_copy_stops_the_update_before_the_charts_unless_that_is_accepte
     assert_contains(&copy.warnings.concat(), "default/db-0 has no local copy");
 }
 
-/// The machine reports no volumes, so its claim cannot be copied.
-fn hide_the_disk(site: &Site) {
-    edit_node(&site.world, "n1", |node| node.volumes.is_unreported = true);
+/// The claim's data is on no node's disk, so it cannot be copied.
+fn move_the_data_elsewhere(site: &Site) {
+    let mut state = site.world.state();
+    let claims = state.kubernetes.storage.claims.values_mut();
+    for volume in claims.filter_map(|claim| claim.volume.as_mut()) {
+        volume.source = VolumeSource::Elsewhere;
+    }
 }
 
 #[tokio::test(start_paused = true)]
 async fn the_review_refuses_an_update_that_would_leave_a_claim_without_a_copy() {
     let site = before_an_update().await;
-    hide_the_disk(&site);
+    move_the_data_elsewhere(&site);
     sleep_secs(5).await;
     let refusals = site.refusals(Default::default()).await;
     assert_contains(&refusals, "default/db-0 gets no local copy");
@@ -91,7 +96,7 @@ async fn the_review_refuses_an_update_that_would_leave_a_claim_without_a_copy() 
 async fn a_claim_that_is_left_out_after_the_review_stops_the_update() {
     let site = before_an_update().await;
     assert_eq!(site.refusals(Default::default()).await, "");
-    hide_the_disk(&site);
+    move_the_data_elsewhere(&site);
     let status = site.ended().await;
     assert_eq!(status.version, "1.1.0");
     assert_contains(&status.failure.unwrap().cause, "cannot be read on n1");

@@ -49,11 +49,11 @@ async fn a_completion_waits_for_every_agent_and_then_refuses_the_old_ca() {
     let old_admin = env.admin.clone();
     env.admin = env.user("root", "admin").await;
 
-    // An agent of an earlier release keeps its session, and moves with its regular renewal.
+    // An agent is pending until it has renewed its certificate.
     let _session = n1.session().await;
     until(|| async { env.listed("n1").await.connected }).await;
     let pending = rotate(&env, Begin, false).await.unwrap().pending;
-    assert_eq!(pending[0].reason(), PendingReason::TooOld);
+    assert_eq!(pending[0].reason(), PendingReason::Unspecified);
     assert!(n1.welcome().await.renew);
     n1.renew().await.unwrap();
     assert!(

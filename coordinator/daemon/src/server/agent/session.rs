@@ -184,8 +184,7 @@ async fn listen(
     }
 }
 
-async fn receive(parts: &Components, session: &Session, mut message: FromAgent) {
-    super::earlier_reasons::add(&mut message);
+async fn receive(parts: &Components, session: &Session, message: FromAgent) {
     match message {
         FromAgent::Report(report) => parts.sessions.report(session, *report),
         FromAgent::Heartbeat(beat) => {

@@ -2,12 +2,10 @@
 
 use crate::server::Components;
 use crate::server::connection::Caller;
-use quorate_planner::model::Capability;
 use quorate_proto::v1::*;
 use quorate_system::clock;
 use quorate_text::causes::few;
 use std::sync::Arc;
-use std::time::Instant;
 
 pub async fn rotate(
     parts: Components,
@@ -50,15 +48,9 @@ pub async fn rotate(
 }
 
 fn pending(parts: &Components, node: String) -> PendingAgent {
-    let seen = parts
-        .sessions
-        .with_view(&node, |it| (it.is_alive(Instant::now()), it.protocol));
-    let reason = match seen {
-        Some((true, protocol)) if protocol >= Capability::RenewForCa.protocol() => {
-            PendingReason::Unspecified
-        }
-        Some((true, _)) => PendingReason::TooOld,
-        Some((false, _)) | None => PendingReason::Away,
+    let reason = match parts.sessions.is_alive(&node) {
+        true => PendingReason::Unspecified,
+        false => PendingReason::Away,
     };
     PendingAgent {
         node,

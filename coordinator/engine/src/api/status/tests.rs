@@ -36,7 +36,7 @@ async fn a_dead_member_does_not_look_healthy_for_long() {
 async fn a_cluster_is_degraded_while_a_component_is_down() {
     let (world, _, engine) = unformed(&THREE);
     apply_and_wait(&engine, three_control_planes()).await;
-    assert_eq!(status(&engine).await.health, "healthy", "older agents");
+    assert_eq!(status(&engine).await.health, "healthy");
 
     let problem = Problem::unlisted("x", "it crashes").because("bad flag");
     let finding = |name: &str, severity| finding(name, severity, Some(problem.clone()));

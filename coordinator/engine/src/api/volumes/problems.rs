@@ -37,7 +37,6 @@ pub fn finding(problem: Problem) -> Finding {
 
 pub fn left_out(claim: &Claim, why: &LeftOut) -> Problem {
     let next = match why {
-        LeftOut::AgentTooOld(node) => format!("quorate node upgrade-agent {node}"),
         LeftOut::Missing => "quorate volume list".to_owned(),
         LeftOut::Elsewhere
         | LeftOut::Block
@@ -116,17 +115,8 @@ fn unserved(volumes: &Volumes<'_>, claim: &Claim) -> Option<Problem> {
             format!("{name} gets no volume: {why}"),
         )
     };
-    let old = claim
-        .node
-        .as_ref()
-        .filter(|node| cx.facts.volumes.unable.contains(*node));
     if let Some(why) = &claim.refusal {
         Some(unserved(why).next("change the claim, or give it another storage class"))
-    } else if let Some(node) = old {
-        Some(
-            unserved(&format!("the agent on {node} is too old"))
-                .next(format!("quorate node upgrade-agent {node}")),
-        )
     } else {
         let has_no_class =
             claim.storage_class.is_empty() && !cx.facts.volumes.listing.known()?.has_other_default;

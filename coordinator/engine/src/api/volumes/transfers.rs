@@ -69,17 +69,6 @@ impl Engine {
     ) -> Result<(), Problem> {
         let shared = &self.shared;
         let node = &header.node;
-        let is_old =
-            |agent: crate::agents::AgentState| agent.report.is_some_and(|it| it.volumes.is_none());
-        if shared.connected(node).is_some_and(is_old) {
-            let problem = Problem::new(
-                Code::AgentTooOld,
-                "its agent is too old to receive a volume",
-            );
-            return Err(problem
-                .at(node)
-                .next("upgrade the quorate-agent package on the machine"));
-        }
         let new = DesiredVolumes {
             root: root(&self.directory_for(&header)?, &header.cluster_id),
             ..DesiredVolumes::default()

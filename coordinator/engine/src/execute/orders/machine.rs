@@ -5,7 +5,6 @@ use super::ports::{self, Peer};
 use crate::agents::AgentState;
 use quorate_artifacts::Platform;
 use quorate_planner::health;
-use quorate_planner::model::Capability;
 use quorate_planner::model::{DesiredMarkers, DesiredNode, NodeName, StepKind};
 use quorate_proto::coordinators::machine;
 use quorate_proto::limits::AGENT_PACKAGE;
@@ -175,20 +174,6 @@ impl OrderBuilder<'_> {
         // A node of the coordinators' etcd runs beside the CA's key.
         if node.config.coordinator && self.shared.cluster_of(machine(&node.config.name)).is_none() {
             chosen.retain(|artifact| artifact.operator.is_empty());
-        }
-        let agent = self
-            .shared
-            .agents
-            .get(&node.config.name)
-            .unwrap_or_default();
-        let own = agent
-            .host()
-            .and_then(|host| host.versions.get("containerd"));
-        // An earlier agent installs any newer package, also where its own containerd suffices.
-        if !agent.can(Capability::KeepContainerd)
-            && own.is_some_and(|own| containerd_suffices(&self.record.spec.cluster, own))
-        {
-            chosen.retain(|artifact| !artifact.version.ends_with(releases::PINNED_REVISION));
         }
         chosen
     }

@@ -2,20 +2,7 @@
 
 use super::*;
 use crate::observe::sources::OrderEnd;
-use quorate_proto::limits::PROTOCOL;
 use quorate_proto::v1::EtcdMember;
-
-#[test]
-fn an_older_agent_lacks_newer_capabilities() {
-    let all = Capability::all().count();
-    for (protocol, count) in [(0, all), (PROTOCOL, 0), (PROTOCOL + 1, 0)] {
-        let agent = AgentState {
-            protocol,
-            ..AgentState::default()
-        };
-        assert_eq!(missing_capabilities(&agent).len(), count, "{protocol}");
-    }
-}
 
 /// The bootstrap node lost its disk, and another member has no quorum. That member must not join the new cluster and lose the only data.
 #[test]

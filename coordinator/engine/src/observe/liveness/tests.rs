@@ -196,12 +196,10 @@ async fn a_node_is_tainted_after_it_has_fenced_itself() {
 
 #[tokio::test(start_paused = true)]
 async fn a_node_that_never_confirmed_fencing_is_not_tainted() {
-    // The old agent below cannot apply the security section.
-    let file = |policy| file(policy) + "security: false\n";
     let (world, _store, engine) = bootstrap(World::new(&NODES), file("{policy: taint}")).await;
     let record = cluster_record(&engine);
     assert!(record.isolation.armed.is_empty(), "fencing is not enabled");
-    edit_node(&world, "n4", |it| it.protocol = Some(0));
+    edit_node(&world, "n4", |it| it.ignores_fencing = true);
     apply_and_wait(&engine, file("{policy: fence}")).await;
     tokio::time::sleep(LONG).await;
     let waits = status(&engine).await.waiting_on;

@@ -6,7 +6,6 @@ use crate::agents::AgentState;
 use crate::execute::query;
 use crate::observe::certificates::AGENT;
 use crate::shared::Shared;
-use quorate_planner::model::Capability;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{
     AdoptRequest, ClusterConfig, Code, Discover, NodeConfig, OrderResult, Problem,
@@ -116,14 +115,6 @@ async fn ask(
     agent: &AgentState,
     node: Option<(ClusterConfig, NodeConfig)>,
 ) -> Result<OrderResult, Problem> {
-    if !agent.can(Capability::Adoption) {
-        let what = format!(
-            "the agent of {} ({}) is too old to adopt a cluster",
-            agent.name, agent.version
-        );
-        return Err(Problem::new(Code::RefusedAgentTooOld, what)
-            .next("upgrade the quorate-agent package on the node"));
-    }
     let action = Action::Discover(Discover {
         cluster: node.is_none(),
     });

@@ -1,10 +1,9 @@
 //! What a changed cluster file means for a cluster that was adopted (pure).
 
 use crate::agents::AgentStates;
-use quorate_planner::model::{Capability, DesiredUpdate, NodeName};
-use quorate_proto::v1::{Code, Problem, UnreadSetting};
+use quorate_planner::model::{DesiredUpdate, NodeName};
+use quorate_proto::v1::{Problem, UnreadSetting};
 use quorate_spec::Spec;
-use quorate_state::adoption::{UNREAD_CHECK, gives_up_unread};
 use quorate_state::{ClusterRecord, updates};
 use quorate_text::names::named;
 use std::collections::BTreeMap;
@@ -41,17 +40,17 @@ pub fn change(
     refusals
 }
 
-/// Adds a line to `changes` for each file of an earlier coordinator that the update removes. Returns the refusals.
+/// One line for each file of an earlier coordinator that the update removes.
 pub fn removed_files(
     old: &ClusterRecord,
     record: &ClusterRecord,
     work: &DesiredUpdate,
     agents: &AgentStates,
-    changes: &mut Vec<String>,
-) -> Option<Problem> {
-    let adoption = old.adoption.as_ref()?;
+) -> Vec<String> {
+    if old.adoption.is_none() {
+        return Vec::new();
+    }
     let mut removed = BTreeMap::<&str, Vec<&str>>::new();
-    let mut too_old = Vec::new();
     for node in record.spec.nodes.iter().map(|it| &it.config) {
         let updated = if node.member {
             &work.servers
@@ -62,8 +61,6 @@ pub fn removed_files(
         let Some(agent) = agents.get(&node.name).filter(|_| is_updated) else {
             continue;
         };
-        too_old
-            .extend((agent.connected && !agent.can(Capability::KeepFiles)).then_some(&*node.name));
         let is_listed =
             |spec: &Spec, path: &str| updates::files(spec, node).any(|it| it.path == path);
         for path in agent.report.iter().flat_map(|it| &it.written_files) {
@@ -72,20 +69,10 @@ pub fn removed_files(
             }
         }
     }
-    changes.extend(removed.iter().map(|(path, nodes)| {
+    Vec::from_iter(removed.iter().map(|(path, nodes)| {
         format!(
             "file {path}: removed from {}; a copy stays in {EARLIER_FILES}",
             named(nodes)
         )
-    }));
-    let is_unknown = !adoption.changed
-        && adoption.unread.contains(&UnreadSetting::Files)
-        && !gives_up_unread(&record.spec);
-    (is_unknown && !too_old.is_empty()).then(|| {
-        let what = format!("the agents on {} would delete the earlier `files` that this file lacks", named(&too_old));
-        Problem::new(Code::RefusedAgentTooOld, what)
-            .at("cluster file, files")
-            .because("they are too old to name those files or to keep copies")
-            .next(format!("quorate node upgrade-agent; or, if the list is complete, add {UNREAD_CHECK} to ignorePreflightErrors"))
-    })
+    }))
 }

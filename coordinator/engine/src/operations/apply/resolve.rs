@@ -4,7 +4,7 @@ use super::{adopted, changes, entrances, restore, security, update, viewers};
 use crate::observe::{Observation, dual_stack};
 use crate::operations::admission::Admission;
 use crate::operations::key_holders::KeyHolders;
-use crate::operations::refusals::{agent_too_old, ineligible_nodes};
+use crate::operations::refusals::ineligible_nodes;
 use crate::operations::repair::deleted::Deleted;
 use crate::shared::Shared;
 use quorate_planner::model::{Facts, NodeName, Observed, VirtualIpState};
@@ -149,7 +149,7 @@ pub fn evaluate(
     let mut record = match (existing.clone(), restores) {
         (_, Some(it)) => {
             refusals.extend(restore::refusals(shared, it, &spec, lost.as_ref()));
-            warnings.extend(restore::warnings(shared, it, &spec, lost.as_ref()));
+            warnings.extend(restore::warnings(it, &spec, lost.as_ref()));
             restore::record(shared, it, spec, lost.as_ref())
         }
         (Some(old), None) => ClusterRecord {
@@ -173,13 +173,11 @@ pub fn evaluate(
     if let Some(old) = formed {
         refusals.extend(virtual_ip_in_use(&seen.facts, &old.spec, &record.spec));
     }
-    refusals.extend(too_old(&seen.facts, &record.spec));
     refusals.extend(entrances::refusals(existing.as_ref(), &record, seen.now));
     warnings.extend(entrances::warnings(existing.as_ref(), &record));
     refusals.extend(lacks_helm(shared, &record.spec).filter(|_| seen.desired.manifests.is_some()));
     if let Some(old) = &existing {
-        record.in_effect =
-            pending_settings::after_apply(old, &record.spec, &record.images, &seen.facts);
+        record.in_effect = pending_settings::after_apply(old, &record.spec, &seen.facts);
     }
     let mut changes = Vec::new();
     if let Some(old) = formed {
@@ -196,11 +194,8 @@ pub fn evaluate(
         changes = changes::lines(old, &record, &seen.desired.update);
         let work = &seen.desired.update;
         let agents = shared.agents_of(&record);
-        let removed = adopted::removed_files(old, &record, work, &agents, &mut changes);
-        refusals.extend(removed);
+        changes.extend(adopted::removed_files(old, &record, work, &agents));
     }
-    let work = &seen.desired.update;
-    refusals.extend(update::unsupported_fields(&record.spec, &seen.facts, work));
     Ok(Ok(Proposal {
         text,
         changes,
@@ -315,20 +310,6 @@ fn virtual_ip_in_use(facts: &Facts, old: &Spec, new: &Spec) -> Option<Problem> {
         balancer.is_none_or(|it| it.virtual_ip != VirtualIpState::Off)
     });
     compare::virtual_ip(old, new).filter(|_| may_run)
-}
-
-/// Refuses settings that the agent of a node would ignore.
-fn too_old(facts: &Facts, spec: &Spec) -> impl Iterator<Item = Problem> {
-    spec.nodes.iter().filter_map(|node| {
-        let name = NodeName(node.config.name.clone());
-        let mut needed = desired::capabilities(spec, &node.config);
-        let problem = needed.find_map(|skill| agent_too_old(facts, &name, skill))?;
-        Some(
-            problem.next(
-                "upgrade the quorate-agent package on the node, or: quorate node upgrade-agent",
-            ),
-        )
-    })
 }
 
 /// Any control plane may have to install the charts.

@@ -3,7 +3,7 @@
 use crate::agents::AgentState;
 use crate::operations::admission::Admission;
 use crate::shared::Shared;
-use quorate_planner::model::{Capability, KeyRotation};
+use quorate_planner::model::KeyRotation;
 use quorate_proto::v1::{Code, Problem, Restore};
 use quorate_spec::Spec;
 use quorate_state::ClusterRecord;
@@ -119,39 +119,9 @@ pub fn refusals(
                 refusal(format!("{} has not reported yet", agent.name))
                     .next("run the command again"),
             );
-        } else if !agent.can(Capability::Backups)
-            || (restore.local_claims && predates_volumes(&agent))
-            || (restore.flag_files && !agent.can(Capability::FlagFiles))
-        {
-            let problem = Problem::new(
-                Code::RefusedAgentTooOld,
-                format!("the agent on {} is too old for a restore", agent.name),
-            );
-            refusals.push(problem.next("upgrade the quorate-agent package on the node"));
         }
     }
     refusals
-}
-
-fn predates_volumes(agent: &AgentState) -> bool {
-    agent.report.iter().any(|report| report.volumes.is_none())
-}
-
-/// Such agents restore a cluster as they always have, which is right unless the backup has claims that it does not list.
-fn old_agents_warning(shared: &Shared, spec: &Spec) -> Option<String> {
-    let mut names = Vec::from_iter(spec.nodes.iter().map(|node| &node.config.name));
-    names.retain(|name| {
-        shared
-            .connected(name)
-            .as_ref()
-            .is_some_and(predates_volumes)
-    });
-    (spec.has_kubernetes() && !names.is_empty()).then(|| {
-        format!(
-            "the agents on {} are older than 0.5.0, so a pod with a local or hostPath volume may start on an empty one, or wait although its data is there; if the cluster has such volumes, upgrade the agents first",
-            named(&names)
-        )
-    })
 }
 
 /// The keys in the backup include the new ones, and every server gets them. The request that continues the rotation chooses its nodes.
@@ -165,12 +135,7 @@ fn key_rotation(restore: &Restore) -> Option<KeyRotation> {
     })
 }
 
-pub fn warnings(
-    shared: &Shared,
-    restore: &Restore,
-    spec: &Spec,
-    lost: Option<&ClusterRecord>,
-) -> Vec<String> {
+pub fn warnings(restore: &Restore, spec: &Spec, lost: Option<&ClusterRecord>) -> Vec<String> {
     let mut warnings = vec![match restore.rehearsal {
         true => "this is a rehearsal: the copy makes no backups and deletes none, but its pods reach whatever the original's do, such as a mail server".to_owned(),
         false => "the lost machines must never start again: they would serve the same cluster beside the restored one".to_owned(),
@@ -186,7 +151,6 @@ pub fn warnings(
             named(&former)
         )
     }));
-    warnings.extend(old_agents_warning(shared, spec));
     warnings.extend(key_rotation(restore).map(|_| {
         "the backup is from an unfinished key rotation; after the restore, quorate status says how to continue it".to_owned()
     }));

@@ -3,8 +3,8 @@
 use super::{containerd, etcd, skew};
 use crate::observe::versions::{self, Running, Versions};
 use crate::operations::admission::Admission;
-use crate::operations::refusals::{agent_too_old, wrong_version};
-use quorate_planner::model::{Capability, DesiredUpdate, Facts, NodeName};
+use crate::operations::refusals::wrong_version;
+use quorate_planner::model::{DesiredUpdate, Facts, NodeName};
 use quorate_proto::releases::{Minor, parse_version};
 use quorate_proto::v1::{Code, Problem};
 use quorate_spec::{Spec, SpecNode};
@@ -78,7 +78,6 @@ pub fn begin(
     );
     refusals.extend(new_balancers(&old.spec, &record.spec, &work));
     if changes_version {
-        refusals.extend(too_old(facts, &work));
         refusals.extend(missing_artifacts(
             admission,
             &old.spec,
@@ -90,16 +89,10 @@ pub fn begin(
         refusals.extend(etcd::external_too_old(&record.spec, &agents));
     }
     let etcd_patch = etcd::patch(&record.spec, &agents, &work.servers, &from).unwrap_or_default();
-    let patched = etcd_patch.iter().map(|it| NodeName(it.clone()));
-    refusals.extend(patched.filter_map(|it| agent_too_old(facts, &it, Capability::UpdateEtcd)));
     warnings.extend(consequences(&record.spec, &work, &from));
 
     let mut new_containerd = containerd::major_changes(&old.spec, &record.spec, &agents);
     new_containerd.retain(|node| work.nodes.contains(&NodeName(node.clone())));
-    // An earlier agent would let containerd 1 kill the static pods.
-    let unable =
-        |node: &String| agent_too_old(facts, &NodeName(node.clone()), Capability::KeepContainerd);
-    refusals.extend(new_containerd.iter().filter_map(unable));
     let drains = drains(old, &record.spec, &running, &new_containerd);
     let new = record.spec.nodes.iter().filter(|it| !has_joined(it));
     let update = &mut record.update;
@@ -195,29 +188,6 @@ fn new_balancers(old: &Spec, new: &Spec, work: &DesiredUpdate) -> Vec<Problem> {
         Problem::new(Code::RefusedChange, what).at(name).next(next)
     };
     added.map(|it| refusal(&it.name)).collect()
-}
-
-fn too_old(facts: &Facts, work: &DesiredUpdate) -> Vec<Problem> {
-    let nodes = work.servers.union(&work.nodes);
-    nodes
-        .filter_map(|it| agent_too_old(facts, it, Capability::Update))
-        .collect()
-}
-
-/// Refuses `files` and a version of containerd for nodes whose agents would ignore them.
-pub fn unsupported_fields(spec: &Spec, facts: &Facts, work: &DesiredUpdate) -> Vec<Problem> {
-    let mut nodes = BTreeSet::from_iter(work.files.keys().cloned());
-    if !spec.cluster.containerd_version.is_empty() {
-        let all = spec.nodes.iter().map(|it| &it.config);
-        nodes.extend(
-            all.filter(|it| it.member || it.worker)
-                .map(|it| NodeName(it.name.clone())),
-        );
-    }
-    nodes
-        .iter()
-        .filter_map(|it| agent_too_old(facts, it, Capability::Update))
-        .collect()
 }
 
 /// Without an apt source, a program that came from the artifacts must be there in the new version too.

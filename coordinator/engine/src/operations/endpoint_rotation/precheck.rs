@@ -63,7 +63,7 @@ fn unhealthy(record: &ClusterRecord, facts: &Facts, desired: &DesiredState) -> V
                     format!("the serving certificate of {} is unknown", node.name),
                 )
                 .at(node.name.0.clone())
-                .because("its agent is older than the coordinator, or has not reported yet")
+                .because("its agent has not reported yet")
                 .next(agent_status(&node.name.0)),
             );
         }

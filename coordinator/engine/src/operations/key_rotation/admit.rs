@@ -6,8 +6,7 @@ use crate::operations::refusals::{self, ensure_none, ensure_planned};
 use crate::shared::Shared;
 use quorate_planner::health::reachable;
 use quorate_planner::model::{
-    ActiveOperation, Capability, ClusterKey, DesiredNode, Inputs, KeyPart, KeyRotation, KeyStage,
-    NodeName,
+    ActiveOperation, ClusterKey, DesiredNode, Inputs, KeyPart, KeyRotation, KeyStage, NodeName,
 };
 use quorate_planner::operations::key_rotation;
 use quorate_proto::v1::{ApplyResponse, Code, Problem, RotateKeysRequest, RotationIntent};
@@ -208,9 +207,7 @@ pub fn obstacles(record: &ClusterRecord, cx: Inputs<'_>, rotation: &KeyRotation)
     {
         let name = &node.name;
         let known = cx.facts.node(&node.name);
-        if let Some(problem) = refusals::agent_too_old(cx.facts, name, Capability::Security) {
-            found.push(problem.next("quorate node upgrade-agent"));
-        } else if known.may_reconnect(cx.now) {
+        if known.may_reconnect(cx.now) {
             let what = format!("the agent on {name} may be reconnecting");
             found.push(refusals::busy(record, &what).next("retry in a minute"));
         } else if node.is_server() && !known.connected {
@@ -288,10 +285,8 @@ pub fn with_rotation(record: &ClusterRecord, rotation: KeyRotation) -> ClusterRe
 pub fn due(shared: &Shared, view: &View) -> Option<ClusterRecord> {
     let record = &view.record;
     let cx = view.inputs();
-    let has_returned = |name: &&NodeName| {
-        cx.facts.node(name).is_marked(|it| it.worker && !it.stopped)
-            && cx.facts.is_able(name, Capability::Security)
-    };
+    let has_returned =
+        |name: &&NodeName| cx.facts.node(name).is_marked(|it| it.worker && !it.stopped);
     let returned = BTreeSet::from_iter(record.keys.behind.iter().filter(has_returned).cloned());
     if !returned.is_empty() {
         let rotation = KeyRotation {

@@ -129,9 +129,6 @@ fn warnings(cx: Inputs<'_>, rotation: &KeyRotation) -> Vec<String> {
     }
     if rotation.parts().any(|it| it == KeyPart::Pods) {
         warnings.push("pods are evicted within their disruption budgets, so a workload with one replica is down until its new pod is ready".to_owned());
-        if !key_rotation::can_drain(cx) {
-            warnings.push("agents older than 0.4.0 drain no node, and also evict the pods of workflows and CI runners; run quorate node upgrade-agent first".to_owned());
-        }
     }
     if rotation.stage == KeyStage::Undo {
         warnings.push("credentials that `quorate kubeconfig` has issued since the rotation paused stop working".to_owned());

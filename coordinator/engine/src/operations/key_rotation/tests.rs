@@ -220,14 +220,13 @@ async fn a_worker_that_is_away_catches_up_when_it_returns() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_server_that_is_away_and_an_old_agent_are_refused() {
+async fn a_server_that_is_away_is_refused() {
     let (world, _, engine) = formed(stacked(3, 1, OFF)).await;
-    edit_node(&world, "n4", |it| it.protocol = Some(9));
     power_off(&world, &["n2"]).await;
     let refusals = plan(&engine, Begin, &[]).await.refusals;
     assert_eq!(
         Vec::from_iter(refusals.iter().map(|it| &it.code)),
-        ["refused-unreachable", "refused-agent-too-old"]
+        ["refused-unreachable"]
     );
     assert_code(begin(&engine, Begin, &[]).await, "refused-unreachable");
     assert_code(

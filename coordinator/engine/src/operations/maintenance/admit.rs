@@ -4,10 +4,10 @@ use super::agents;
 use crate::observe::Observation;
 use crate::operations::admission::{self, Admission};
 use crate::operations::refusals::{ensure_none, not_a_node};
-use quorate_planner::health::{self, reachable};
+use quorate_planner::health::reachable;
 use quorate_planner::model::{
-    ActiveOperation, Capability, DesiredNode, Inputs, MaintainedNode, Maintenance,
-    MaintenanceStage, NodeMaintenance, NodeName, Time, WaitReason,
+    ActiveOperation, DesiredNode, Inputs, MaintainedNode, Maintenance, MaintenanceStage,
+    NodeMaintenance, NodeName, Time, WaitReason,
 };
 use quorate_planner::safety::outage::{downtime, schedulable_workers};
 use quorate_proto::v1::{ApplyResponse, Code, MaintenanceAction, MaintenanceRequest, Problem};
@@ -194,13 +194,6 @@ fn refusal(seen: &Observation, action: Maintenance, node: &DesiredNode) -> Optio
     let refused = |code, what: String, next: String| {
         Some(Problem::new(code, what).at(name.0.clone()).next(next))
     };
-    // A control plane drains and uncordons on the node's behalf.
-    let runs_on = match action {
-        Maintenance::Reboot | Maintenance::Patch | Maintenance::UpgradeAgent => name.clone(),
-        Maintenance::Drain | Maintenance::Uncordon => {
-            health::api_control_plane(facts, desired).unwrap_or_else(|| name.clone())
-        }
-    };
     let is_kubernetes = desired.has_kubernetes() && reachable::belongs(facts, node);
     if !action.may_reboot() && !is_kubernetes {
         return refused(
@@ -217,17 +210,7 @@ fn refusal(seen: &Observation, action: Maintenance, node: &DesiredNode) -> Optio
             "name the other nodes, or retry when it is back".to_owned(),
         );
     }
-    let needed = if action == Maintenance::Patch {
-        Capability::Repair
-    } else {
-        Capability::Update
-    };
-    let too_old = facts.missing_capability(&runs_on, needed)?;
-    refused(
-        Code::RefusedAgentTooOld,
-        too_old.to_string(),
-        format!("upgrade the quorate-agent package on {runs_on}"),
-    )
+    None
 }
 
 fn loss(node: &NodeName, reason: &WaitReason) -> String {

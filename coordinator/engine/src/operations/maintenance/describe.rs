@@ -10,7 +10,7 @@ use quorate_planner::model::{MaintainedNode, Maintenance, StepKind};
 use quorate_planner::operations::maintenance::is_drained_for_reboot;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{
-    Check, CheckName, MaintenanceRequest, PlanMaintenanceResponse, PlanStage, Problem, Severity,
+    Check, MaintenanceRequest, PlanMaintenanceResponse, PlanStage, Problem, Severity,
 };
 
 /// The check reads two short lists for each node.
@@ -77,10 +77,6 @@ async fn drain_blockers(shared: &Shared, proposal: &Proposal, stages: &[PlanStag
             )];
         }
     };
-    // An older agent answers with all of its checks.
-    findings.retain(|it| {
-        it.name == CheckName::UnmanagedPods || it.name == CheckName::DisruptionBudgets
-    });
     findings.retain(|it| it.severity() != Severity::Ok);
     let problems = findings.into_iter().filter_map(|it| it.problem);
     let warning = |it: Problem| match record.spec.rollout.force_drain {

@@ -12,8 +12,7 @@ use quorate_state::{ClusterRecord, MembershipLockRecord, OperationKind, desired}
 use quorate_store::{Entry, Key, Revision, Transaction};
 
 use quorate_planner::model::{
-    ActiveOperation, Capability, ChangeKind, Facts, Formation, MemberList, MembershipChange,
-    NodeName, Recovery,
+    ActiveOperation, ChangeKind, Facts, Formation, MemberList, MembershipChange, NodeName, Recovery,
 };
 
 use quorate_proto::v1::*;
@@ -91,32 +90,19 @@ async fn verify(
     node: &str,
     snapshot: &str,
 ) -> Result<(), Problem> {
-    let agent = shared.agents.get(node).unwrap_or_default();
-    if !agent.can(Capability::Backups) {
-        return Ok(());
-    }
     let action = order::Action::VerifySnapshot(VerifySnapshot {
         snapshot: snapshot.to_owned(),
         for_recovery: true,
     });
     let result = query::ask(shared, record, node, VERIFY_SECONDS, action).await;
-    match result {
-        // An older agent also starts a scratch etcd, which can fail where the recovery would not.
-        Err(problem)
-            if agent.can(Capability::VerifyForRecovery)
-                || problem.code == Code::SnapshotDamaged =>
-        {
-            Err(Problem {
-                what: format!("the recovery from {node} has not started: {}", problem.what),
-                next: format!(
-                    "{}\nto use another member's copy, add --from-member NODE",
-                    problem.next
-                ),
-                ..problem
-            })
-        }
-        Ok(_) | Err(_) => Ok(()),
-    }
+    result.map(drop).map_err(|problem| Problem {
+        what: format!("the recovery from {node} has not started: {}", problem.what),
+        next: format!(
+            "{}\nto use another member's copy, add --from-member NODE",
+            problem.next
+        ),
+        ..problem
+    })
 }
 
 pub fn evaluate(admission: &Admission<'_>, request: &RecoveryRequest) -> Result<Proposal, Problem> {
@@ -156,7 +142,7 @@ pub fn evaluate(admission: &Admission<'_>, request: &RecoveryRequest) -> Result<
             stopped.next += "\nthe start cannot end without the address, so add --no-wait, and then repeat this command";
         }
         refusals::ensure_none(refusals)?;
-        let (recovery, value) = new_address::propose(shared, record, &facts, &request.address)?;
+        let (recovery, value) = new_address::propose(shared, record, &request.address)?;
         return Ok(Proposal {
             plan: PlanRecoveryResponse {
                 warnings: new_address::warnings(record, &recovery),

@@ -1,8 +1,7 @@
 //! Recovers the only control plane after its machine has got another address. With more of them, the node leaves and joins again instead.
 
-use crate::operations::refusals::agent_too_old;
 use crate::shared::Shared;
-use quorate_planner::model::{Capability, Facts, NodeName, Recovery};
+use quorate_planner::model::{NodeName, Recovery};
 use quorate_proto::v1::{Code, Problem};
 use quorate_state::ClusterRecord;
 use std::net::IpAddr;
@@ -11,7 +10,6 @@ use std::net::IpAddr;
 pub fn propose(
     shared: &Shared,
     record: &ClusterRecord,
-    facts: &Facts,
     address: &str,
 ) -> Result<(Recovery, ClusterRecord), Problem> {
     let refused = |what: String| Problem::new(Code::InvalidAddress, what).at("--address");
@@ -58,9 +56,6 @@ pub fn propose(
     if !second.is_empty() && !own.contains(second) {
         let what = format!("{name} has lost {second} too, and only its first address can change");
         return Err(refused(what).next(format!("give it {second} back first")));
-    }
-    if let Some(problem) = agent_too_old(facts, &name, Capability::Readdress) {
-        return Err(problem);
     }
     let recovery = Recovery {
         id: shared.new_id().to_string(),

@@ -46,14 +46,6 @@ pub fn refusals(cx: Inputs<'_>, removal: &Removal) -> Vec<Problem> {
         }
         refusals.push(problem);
     }
-    if let Some((new, _)) = successor(removal)
-        && cx.facts.volumes.unable.contains(new)
-        && !carried(cx, removal).is_empty()
-    {
-        let what = format!("the agent on {new} is too old to receive the volumes of {node}");
-        let problem = Problem::new(Code::RefusedAgentTooOld, what).at(&new.0);
-        refusals.push(problem.next("upgrade the quorate-agent package on the machine"));
-    }
     refusals
 }
 

@@ -159,17 +159,6 @@ fn choose<'a>(
 
 fn ensure_missing(cx: Inputs<'_>, claim: &Claim) -> Result<(), Problem> {
     let is_dead = |node| cx.facts.out_of_service.contains_key(node);
-    let may_have_it = |node: &&NodeName| match &claim.node {
-        Some(own) => own == *node,
-        None => cx.desired.node(node).is_some(),
-    };
-    let mut unable = cx.facts.volumes.unable.iter();
-    if let Some(node) = unable.find(may_have_it).filter(|_| claim.awaits_restore()) {
-        let what = format!("the agent on {node} is too old to say whether that node has its data");
-        return Err(
-            refused(&claim.name, what).next("upgrade the quorate-agent package on the node")
-        );
-    }
     match data(cx, claim) == Data::Missing || claim.node.as_ref().is_some_and(is_dead) {
         true => Ok(()),
         false => Err(refused(&claim.name, "its data is not known to be missing")
@@ -226,19 +215,15 @@ pub(super) fn node_for(
 ) -> Result<NodeName, Problem> {
     let cx = seen.inputs();
     let volumes = &seen.seen.facts.volumes;
-    let can_take =
-        |node: &NodeName| cx.facts.node(node).connected && !volumes.unable.contains(node);
+    let can_take = |node: &NodeName| cx.facts.node(node).connected;
     let mut nodes = cx.desired.workload_nodes().map(|node| &node.name);
     if !wanted.is_empty() {
         let node = nodes
             .find(|node| node.0 == wanted)
             .ok_or_else(|| not_a_node(wanted, &record.name))?;
         let unfit = || {
-            refused(
-                &claim.name,
-                format!("the agent on {node} is not connected, or is too old"),
-            )
-            .next("quorate node list")
+            refused(&claim.name, format!("the agent on {node} is not connected"))
+                .next("quorate node list")
         };
         return can_take(node).then(|| node.clone()).ok_or_else(unfit);
     }
@@ -338,8 +323,7 @@ fn unseen_holder<'a>(cx: Inputs<'a>, claim: &'a Claim) -> Option<&'a NodeName> {
     let others = cx.desired.workload_nodes().map(|node| &node.name);
     let keeps_copies = |node: &NodeName| {
         let known = cx.facts.node(node);
-        let has_joined = known.enrolled || !known.liveness.has_no_object;
-        has_joined && !volumes.unable.contains(node)
+        known.enrolled || !known.liveness.has_no_object
     };
     let others = others.filter(|node| may_have_moved && keeps_copies(node));
     let mut holders = claim.node.iter().chain(others);

@@ -55,7 +55,7 @@ pub fn of(record: &ClusterRecord, entrance: &Entrance, seen: &Seen<'_>) -> Findi
 
 pub fn untried(record: &ClusterRecord, name: &str) -> Finding {
     let problem = Problem::new(Code::Untried, "no node has tried it")
-        .because("the agent did not answer, or is too old")
+        .because("the agent did not answer")
         .next(format!("quorate status {}", record.name));
     Finding::new(
         CheckName::Entrance.of(name),

@@ -157,26 +157,6 @@ fn an_unstarted_voter_is_removed_if_its_agent_sees_no_etcd() {
     });
 }
 
-/// An old agent would not check whether the member has started meanwhile.
-#[test]
-fn an_old_agent_removes_no_orphan_automatically() {
-    let old = |facts: &mut Facts| {
-        for known in facts.nodes.values_mut() {
-            known.missing_capabilities = [Capability::RemoveUnstarted].into();
-        }
-    };
-    let mut facts = with(3, orphan(false, false, DEFAULT_DELAY_MS));
-    old(&mut facts);
-    assert_eq!(begun_removal(&facts, &desired(3)), None);
-    // At the operator's request a started member may be removed too.
-    assert!(begun_removal(&facts, &requested(3)).is_some());
-    let mut facts = healthy(3);
-    old(&mut facts);
-    let blank = OrphanedNode::default();
-    facts.orphaned_nodes.insert(name("gone"), blank);
-    assert_eq!(steps(&facts, &kubeadm(3), NOW), []);
-}
-
 /// The lock is released when the member is gone, or should no longer be removed.
 #[test]
 fn an_orphan_removal_resumes_or_releases_the_lock() {

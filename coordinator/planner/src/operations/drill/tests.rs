@@ -122,16 +122,6 @@ fn a_virtual_ip_needs_a_load_balancer_that_stands_by() {
     }
 }
 
-#[test]
-fn an_older_agent_is_not_asked_to_cut_its_network() {
-    let (mut facts, desired) = cluster();
-    node_mut(&mut facts, "n1").missing_capabilities = [Capability::NetworkDrill].into();
-    let found = |part| blockers(&facts, &desired, &drill(part, "n1"));
-    assert!(found(DrillTarget::Node).is_empty());
-    let refused = found(DrillTarget::Network);
-    assert!(matches!(refused[..], [WaitReason::AgentTooOld { .. }]));
-}
-
 /// The coordinator loses the node that is cut off, or all others if it runs there.
 #[test]
 fn a_network_drill_outlasts_lost_sessions() {

@@ -4,9 +4,7 @@
 
 use super::work::{self, Work};
 use crate::etcd_servers;
-use crate::model::{
-    Capability, Decision, DesiredNode, Distribution, Inputs, NodeName, Step, WaitReason,
-};
+use crate::model::{Decision, DesiredNode, Distribution, Inputs, NodeName, Step, WaitReason};
 use crate::rollout::{self, Batch, NodeState, Rollout};
 use crate::safety::outage::Outage;
 use std::collections::BTreeSet;
@@ -33,10 +31,7 @@ impl Rollout for Servers {
     }
 
     fn state(&self, cx: Inputs<'_>, node: &DesiredNode) -> NodeState {
-        let name = &node.name;
-        let too_old = cx.facts.missing_capability(name, Capability::UpdateEtcd);
-        let blocker = work::changing(cx, name).or(too_old.filter(|_| needs_patch(cx, node)));
-        blocker.map_or(NodeState::Pending, NodeState::Blocked)
+        work::changing(cx, &node.name).map_or(NodeState::Pending, NodeState::Blocked)
     }
 
     fn outage(&self, _: Inputs<'_>, _: &DesiredNode) -> Option<Outage> {

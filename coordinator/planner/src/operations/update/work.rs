@@ -2,8 +2,8 @@
 
 use crate::health::reachable::{has_joined, joined_control_planes};
 use crate::model::{
-    Capability, Decision, DesiredNode, DesiredState, Facts, Formation, Inputs, NodeName, Step,
-    StepKind, WaitReason,
+    Decision, DesiredNode, DesiredState, Facts, Formation, Inputs, NodeName, Step, StepKind,
+    WaitReason,
 };
 use crate::rollout::attempt;
 
@@ -32,15 +32,12 @@ impl<'a> Work<'a> {
         let control_planes = joined_control_planes(facts, desired);
         let forming = control_planes.is_empty()
             || (desired.has_external_etcd() && facts.formation < Formation::ApiFormed);
-        if forming || agents_are_too_old(facts, desired) {
+        if forming {
             return Work::default();
         }
         let servers = control_planes.iter().copied();
         let nodes = desired.nodes.iter().filter(|it| {
-            update.nodes.contains(&it.name)
-                && has_joined(facts, it)
-                && !is_too_old(facts, &it.name)
-                && !is_left_behind(cx, it)
+            update.nodes.contains(&it.name) && has_joined(facts, it) && !is_left_behind(cx, it)
         });
         Work {
             servers: servers
@@ -62,17 +59,6 @@ impl<'a> Work<'a> {
     }
 }
 
-fn is_too_old(facts: &Facts, node: &NodeName) -> bool {
-    facts.node(node).connected && !facts.is_able(node, Capability::Update)
-}
-
-/// Nothing is rolled out while a control plane cannot take part, because everything else follows the control planes.
-pub fn agents_are_too_old(facts: &Facts, desired: &DesiredState) -> bool {
-    desired
-        .control_planes()
-        .any(|it| is_too_old(facts, &it.name))
-}
-
 /// Whether the rollout ends without this unreachable worker. One that went silent during its update is waited for, because the update may
 /// be the cause.
 pub fn is_left_behind(cx: Inputs<'_>, node: &DesiredNode) -> bool {
@@ -91,7 +77,6 @@ pub fn is_left_behind(cx: Inputs<'_>, node: &DesiredNode) -> bool {
 pub fn has_returned(facts: &Facts, desired: &DesiredState, node: &NodeName) -> bool {
     desired.update.nodes.contains(node)
         && facts.node(node).is_marked(|it| it.worker && !it.stopped)
-        && !is_too_old(facts, node)
         && desired
             .control_planes()
             .all(|it| facts.node(&it.name).connected)

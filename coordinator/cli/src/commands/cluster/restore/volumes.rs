@@ -41,12 +41,6 @@ impl Volumes {
         all.filter_map(|stored| Some((stored, self.nodes.get(old_node(stored))?)))
     }
 
-    /// A backup of version 0.4.0 or earlier does not list its claims.
-    pub fn are_known_to_exist(&self) -> bool {
-        let mut claims = self.source.point.claims.iter();
-        claims.any(|claim| claim.is_on_disk)
-    }
-
     pub fn warnings(&self) -> Vec<String> {
         let point = &self.source.point;
         let describe = |(Stored { claim, data, .. }, node): (Stored<'_>, &String)| {
@@ -73,7 +67,7 @@ impl Volumes {
             ));
         } else if point.claims_unknown && self.has_kubernetes {
             warnings.push(format!(
-                "the backup does not list its claims; for any other one on a node's disk, and with agents of version 0.5.0 or later, {waits}"
+                "the backup does not list its claims; for any other one on a node's disk, {waits}"
             ));
         }
         warnings

@@ -3,19 +3,13 @@ use quorate_proto::v1::order::Action;
 
 #[tokio::test(start_paused = true)]
 async fn a_node_is_drained_before_its_daemon_sets_restart_if_its_pods_can_move() {
-    for (workers, protocol, expected) in [
-        (2, None, "drain n1, n1, drain n2, n2, drain n3, n3"),
-        (1, None, "drain n1, n1, n2"),
-        (0, None, "n1"),
-        (2, Some(11), "n1, n2, n3"),
+    for (workers, expected) in [
+        (2, "drain n1, n1, drain n2, n2, drain n3, n3"),
+        (1, "drain n1, n1, n2"),
+        (0, "n1"),
     ] {
         let (world, _, engine) = formed(stacked(1, workers, "")).await;
-        edit_node(&world, "n1", |node| node.protocol = protocol);
         let shown = plan(&engine, Begin, &[]).await;
-        assert_eq!(
-            shown.warnings.concat().contains("upgrade-agent"),
-            protocol.is_some()
-        );
         let planned = planned_for(&shown.stages, "drain");
         assert_eq!(planned.len(), expected.matches("drain").count());
         rotate(&engine, Begin, &[]).await;

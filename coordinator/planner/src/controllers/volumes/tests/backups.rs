@@ -45,7 +45,7 @@ fn claims_that_share_pods_are_one_group() {
 #[test]
 fn a_claim_that_cannot_be_read_is_left_out_with_its_reason() {
     type Change = fn(&mut Facts, &mut Vec<Mount>);
-    let cases: [(Change, LeftOut); 7] = [
+    let cases: [(Change, LeftOut); 6] = [
         (
             |facts, _| db(facts).source = VolumeSource::Elsewhere,
             LeftOut::Elsewhere,
@@ -70,10 +70,6 @@ fn a_claim_that_cannot_be_read_is_left_out_with_its_reason() {
                 mounts.push(mount("b", "db", "n3"));
             },
             LeftOut::OnSeveralNodes,
-        ),
-        (
-            |facts, _| facts.volumes.unable = [name("n2")].into(),
-            LeftOut::AgentTooOld(name("n2")),
         ),
     ];
     for (change, expected) in cases {

@@ -34,37 +34,3 @@ fn leadership_is_transferred_first_while_all_voters_hold_their_clients() {
         assert_eq!(steps(&facts, &desired), [StepKind::StopServing]);
     }
 }
-
-/// Either all voters hold their clients or none does, so one old agent blocks the removal.
-#[test]
-fn an_agent_that_is_too_old_for_the_transfer_is_named() {
-    for (old, leads, waits) in [
-        (None, true, false),
-        (Some("n1"), true, true),
-        (Some("n3"), true, true),
-        (Some("n1"), false, false), // there is no leadership to transfer
-        (Some("n8"), true, false),  // no voter
-    ] {
-        let (mut facts, desired) = cluster(Distribution::Etcd, &["n1", "n2"]);
-        if leads {
-            set_leader(&mut facts, 3);
-        }
-        if let Some(old) = old {
-            let known = node_mut(&mut facts, old);
-            known.missing_capabilities = [Capability::TransferLeadership].into();
-            known.agent_version = "0.0.9".into();
-        }
-        let decision = decide(&facts, &desired, NOW);
-        let expected: Vec<WaitReason> = old
-            .filter(|_| waits)
-            .map(|old| WaitReason::AgentTooOld {
-                node: name(old),
-                version: "0.0.9".into(),
-                skill: Capability::TransferLeadership,
-            })
-            .into_iter()
-            .collect();
-        assert_eq!(decision.waits, expected, "{old:?}");
-        assert_eq!(decision.steps.is_empty(), waits, "{old:?}");
-    }
-}
