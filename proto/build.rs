@@ -20,6 +20,7 @@ const OMITTED_BY_DEFAULT: &[&str] = &[
     "ClusterConfig.defaults",
     "ClusterConfig.etcd_servers",
     "ClusterConfig.external_balancer",
+    "ClusterConfig.hardening",
     "ClusterConfig.node_local",
     "ClusterConfig.out_of_service",
     "ClusterConfig.restore",

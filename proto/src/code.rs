@@ -561,6 +561,7 @@ pub enum Code {
     StoreIo,
     StoreLocked,
     StoreNotice,
+    StoreTooNew,
     Subnet,
     SubnetOverlap,
     SwapOn,

@@ -138,7 +138,7 @@ fn install(release: &Release, verb: &str, address: &str) -> Result<Command> {
 
 /// Stays below the ports that Linux gives to clients, which could take the port before the coordinator listens.
 /// It hands out no port twice, and binds none: a child process of another test could inherit the socket for a moment.
-fn free_address() -> Result<String> {
+pub fn free_address() -> Result<String> {
     static NEXT: LazyLock<AtomicU16> =
         LazyLock::new(|| AtomicU16::new(rand::random_range(20_000..30_000)));
     let mut all = (0..50).map(|_| format!("127.0.0.1:{}", NEXT.fetch_add(1, Ordering::Relaxed)));

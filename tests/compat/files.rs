@@ -43,7 +43,7 @@ fn check_record(key: &str, old: &Value) -> Result<()> {
         ["finding", of, id] => (Key::finding(of, id), round_trip::<FindingsRecord>(old)),
         ["history", id] => (Key::history(id), round_trip::<History>(old)),
         ["join", id] => (Key::join(id), round_trip::<JoinRecord>(old)),
-        ["meta", "application-change"] => (change_key(), round_trip::<Change>(&kept_change(old))),
+        ["meta", "application-change"] => (change_key(), round_trip::<Change>(old)),
         ["meta", "application-cluster"] => (Key::application_cluster(), round_trip::<String>(old)),
         ["meta", "application-draft"] => (draft_key(), round_trip::<Draft>(old)),
         ["meta", "application-ready"] => (ready_key(), round_trip::<Deployment>(old)),
@@ -71,30 +71,33 @@ fn check_record(key: &str, old: &Value) -> Result<()> {
     decoded
 }
 
-/// A cluster's record without the list of the nodes that were prepared for an update. Their markers say the same.
+/// A cluster's record without the nodes that were prepared for an update, and without their image archives. Their markers say the same.
 fn kept(cluster: &Value) -> Value {
     let mut cluster = cluster.clone();
     if let Some(Value::Object(update)) = cluster.get_mut("update") {
         update.remove("prepared");
     }
-    cluster
-}
-
-/// A change without the empty list of warnings about its copy. Every release takes a missing list for an empty one.
-fn kept_change(change: &Value) -> Value {
-    let mut change = change.clone();
-    if let Some(Value::Object(copy)) = change.pointer_mut("/keep_data/copy") {
-        copy.retain(|_, value| *value != json!([]));
+    if let Some(Value::Object(in_effect)) = cluster.get_mut("in_effect") {
+        in_effect.remove("images");
     }
-    change
+    cluster
 }
 
 #[test]
 fn records_keep_their_keys_and_fields() -> Result<()> {
     each(|release| {
         for path in release.list("backups")? {
-            for (key, old) in Backup::read(&path)?.records {
-                check_record(&key, &old).with_context(|| format!("{key} in {}", name(&path)))?;
+            let backup = Backup::read(&path)?;
+            let migrated = backup.migrated()?;
+            for (key, old) in &backup.records {
+                let new: Value = migrated
+                    .read(&from_value(json!(key))?)?
+                    .context("deleted")?;
+                // Only the steps of a change are stored in another form.
+                if *key != change_key().as_str() {
+                    contains(old, &new).with_context(|| format!("the migration of {key}"))?;
+                }
+                check_record(key, &new).with_context(|| format!("{key} in {}", name(&path)))?;
             }
         }
         Ok(())
@@ -193,8 +196,10 @@ fn agents_read_their_identity_and_snapshots() -> Result<()> {
 fn agents_read_their_isolation_terms() -> Result<()> {
     for (commit, node) in [(V0_1, "w1"), (V0_3, "n1")] {
         let release = Release::unpack(commit)?;
-        round_trip::<Policy>(&json(&release.agent(node).join("isolation.json"))?)
-            .context(commit)?;
+        let mut policy = json(&release.agent(node).join("isolation.json"))?;
+        // No release since 0.4.0 acts on it.
+        policy.as_object_mut().context("no object")?.remove("armed");
+        round_trip::<Policy>(&policy).context(commit)?;
     }
     Ok(())
 }

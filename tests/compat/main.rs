@@ -6,6 +6,7 @@ mod console;
 mod coordinator;
 mod files;
 mod interfaces;
+mod migrations;
 mod outputs;
 mod release;
 mod unchanged;

@@ -2,8 +2,8 @@
 
 use anyhow::{Context, Result, bail, ensure};
 use quorate_spec::backups::encryptor;
-use quorate_state::ClusterRecord;
-use quorate_store::Transaction;
+use quorate_state::{ClusterRecord, migrations};
+use quorate_store::{Copy, Key, Store, Transaction};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, from_value, json};
@@ -121,9 +121,19 @@ impl Backup {
         Ok(all)
     }
 
+    /// The records as today's coordinator works with them.
+    pub fn migrated(&self) -> Result<Copy> {
+        let store = Store::in_memory();
+        let all = self.transaction()?;
+        // The caller may be a task, which must not block.
+        let written = std::thread::scope(|scope| scope.spawn(|| store.commit_blocking(all)).join());
+        written.ok().context("the store has panicked")??;
+        Ok(migrations::migrated(&store.copy())?)
+    }
+
     pub fn cluster(&self, name: &str) -> Result<ClusterRecord> {
-        let record = self.records.get(&format!("cluster/{name}"));
-        Ok(from_value(record.context("no such cluster")?.clone())?)
+        let record = self.migrated()?.read(&Key::cluster(name))?;
+        record.context("no such cluster")
     }
 }
 

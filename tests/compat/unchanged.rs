@@ -16,7 +16,7 @@ use quorate_proto::v1::{
     ConfigureLoadBalancer, CoordinatorMessage, NodeReport, PlanRequest, PlanResponse, Problem,
 };
 use quorate_state::artifacts::ArtifactChooser;
-use quorate_state::{ClusterRecord, desired, updates};
+use quorate_state::{desired, migrations, updates};
 use quorate_store::{SimulatedDisk, Store};
 use serde_json::{Value, from_value, json, to_value};
 use std::fs;
@@ -110,6 +110,7 @@ async fn upgrade(
         Duration::ZERO
     }))));
     store.commit(release.backup(backup)?.transaction()?).await?;
+    migrations::migrate(&store).await?;
     let artifacts = Artifacts::open(release.path("artifacts"), Arc::clone(&store))?;
     let artifacts = ArtifactChooser::new(Arc::new(artifacts), Arc::clone(&store));
 
@@ -289,12 +290,12 @@ fn digests_match_the_markers_of_0_2() -> Result<()> {
 #[test]
 fn digests_match_the_markers_of_0_1() -> Result<()> {
     let release = Release::unpack(V0_1)?;
-    let records = release.backup("final")?.records;
+    let backup = release.backup("final")?;
     let mut all = json!({});
-    for key in ["cluster/prod", "cluster/kube"] {
-        let record: ClusterRecord = from_value(records[key].clone())?;
+    for cluster in ["prod", "kube"] {
+        let record = backup.cluster(cluster)?;
         let desired = desired::desired_state(&record);
-        all[key] = to_value(&desired.manifests)?;
+        all[format!("cluster/{cluster}")] = to_value(&desired.manifests)?;
         for node in desired.nodes.iter() {
             all[&node.name.0] = json!({
                 "preflight": node.markers.preflight,

@@ -4,11 +4,9 @@ use super::{encryption, etcd_manifest, kubelet};
 use crate::context::Context;
 use crate::host::tool::Tool;
 use crate::host::{files, service};
-use crate::json::array;
 use crate::paths::Paths;
-use quorate_proto::kubeadm::documents::{Kind, parse};
 use quorate_proto::kubeadm::security::{
-    self, AUDIT_POLICY, ENCRYPTION_CONFIG, EXEMPT_NAMESPACE, PodSecurity, Profile,
+    self, AUDIT_POLICY, ENCRYPTION_CONFIG, EXEMPT_NAMESPACE, PodSecurity,
 };
 use quorate_proto::v1::Problem;
 use serde_json::{Value, json};
@@ -81,28 +79,13 @@ fn audit_policy() -> Value {
 
 /// The flags and the kubelet's fields that the section sets. An edit of one of them on a node wins.
 pub fn settings(context: &Context) -> Result<BTreeSet<String>, Problem> {
-    let generated = security::split(&context.cluster()?.kubeadm_documents).1;
-    let mut names = BTreeSet::new();
-    for (kind, document) in parse(&Vec::from_iter(generated.map(|it| it.1.to_owned())))? {
-        for (field, value) in document.as_object().into_iter().flatten() {
-            names.extend(
-                (kind == Kind::Kubelet && !["apiVersion", "kind"].contains(&field.as_str()))
-                    .then(|| field.clone()),
-            );
-            names.extend(
-                array(&value["extraArgs"])
-                    .iter()
-                    .filter_map(|it| Some(format!("--{}", it["name"].as_str()?))),
-            );
-        }
-    }
-    Ok(names)
+    let hardening = context.cluster()?.hardening.iter();
+    Ok(hardening.flat_map(|it| it.settings.clone()).collect())
 }
 
 /// Sets the modes and owners that the CIS profile asks for. Packages and kubeadm reset them, so every update ends with this.
 pub async fn harden(context: &Context) -> Result<(), Problem> {
-    let section = security::split(&context.cluster()?.kubeadm_documents).1;
-    if section.is_none_or(|it| it.0.profile != Profile::Cis) {
+    if !context.cluster()?.hardening.iter().any(|it| it.cis) {
         return Ok(());
     }
     let paths = &context.paths;

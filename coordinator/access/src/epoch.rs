@@ -22,11 +22,6 @@ pub struct Epoch {
     newer: watch::Sender<Option<u64>>,
 }
 
-/// The key of the time of the last restore, in Unix seconds.
-pub fn restored_key() -> Key {
-    Key::meta("restored")
-}
-
 /// The key of the newer coordinator's epoch.
 pub fn superseded_key() -> Key {
     Key::meta("superseded")
@@ -138,9 +133,9 @@ fn what_next() -> &'static str {
 
 /// The epoch includes the time, so that a state directory restored by hand does not reuse an earlier epoch.
 async fn next_epoch(store: &Store) -> Result<u64, StoreError> {
-    let key = Key::meta("epoch");
+    let key = Key::epoch();
     let last: u64 = store.read(&key)?.unwrap_or_default();
-    let restored: u64 = store.read(&restored_key())?.unwrap_or_default();
+    let restored: u64 = store.read(&Key::restored())?.unwrap_or_default();
     let seconds = u64::try_from(quorate_system::clock::unix()).unwrap_or_default();
     let lower = seconds & ((1 << EPOCH_RESTORE_SHIFT) - 1);
     let epoch = (restored << EPOCH_RESTORE_SHIFT | lower).max(last.saturating_add(1));
@@ -169,7 +164,7 @@ mod tests {
         assert!(first < second);
         // Simulate a clock that went back, or state from another machine.
         let far = second + 1_000_000_000;
-        env.store.put(Key::meta("epoch"), &far).await.unwrap();
+        env.store.put(Key::epoch(), &far).await.unwrap();
         assert_eq!(env.begin().await.current(), far + 1);
     }
 
@@ -178,14 +173,14 @@ mod tests {
         let env = setup();
         let old = env.begin().await.current();
         let restored = u64::try_from(quorate_system::clock::unix()).unwrap();
-        env.store.put(restored_key(), &restored).await.unwrap();
+        env.store.put(Key::restored(), &restored).await.unwrap();
         let new = env.begin().await.current();
         assert_eq!(new >> EPOCH_RESTORE_SHIFT, restored);
         assert_eq!(old >> EPOCH_RESTORE_SHIFT, 0);
         let again = env.begin().await.current();
         assert!(again > new);
         env.store
-            .put(restored_key(), &(restored + 1))
+            .put(Key::restored(), &(restored + 1))
             .await
             .unwrap();
         assert!(env.begin().await.current() >> EPOCH_RESTORE_SHIFT > restored);

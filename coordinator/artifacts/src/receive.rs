@@ -103,29 +103,6 @@ impl Artifacts {
         self.record(who, header).await
     }
 
-    /// Marks the operators' artifacts that a release before 0.4.0 has stored. Only its audit log says who added them.
-    pub async fn attribute_earlier(&self) -> Result<(), Problem> {
-        let mut additions = self.store.audit(usize::MAX)?;
-        additions.retain(|(_, entry)| entry.what == ADDED);
-        for mut artifact in self.list()? {
-            let own = additions
-                .iter()
-                .filter(|(_, entry)| entry.detail.ends_with(&artifact.digest));
-            let operators: Option<Vec<_>> = own
-                .map(|(_, entry)| entry.who.strip_prefix("operator/"))
-                .collect();
-            if let Some([operator, ..]) = operators.as_deref()
-                && artifact.operator.is_empty()
-            {
-                artifact.operator = (*operator).to_owned();
-                self.store
-                    .put(Key::artifact(&artifact.digest), &artifact)
-                    .await?;
-            }
-        }
-        Ok(())
-    }
-
     /// Writes an upload of unknown size to a temporary file.
     pub async fn spool(&self, mut chunks: Chunks<'_>) -> Result<NamedTempFile, Problem> {
         let fail = |error: std::io::Error| file_problem("write", &self.folder, &error);

@@ -145,10 +145,5 @@ async fn an_artifact_is_an_operators_until_an_admin_adds_it() {
     ] {
         add(&artifacts, who, header()).await.unwrap();
         assert_eq!(artifacts.list().unwrap()[0].operator, operator, "{who}");
-
-        let as_released = Transaction::new().put(Key::artifact(&header().digest), &header());
-        artifacts.store.commit(as_released).await.unwrap();
-        artifacts.attribute_earlier().await.unwrap();
-        assert_eq!(artifacts.list().unwrap()[0].operator, operator, "{who}");
     }
 }

@@ -24,6 +24,7 @@ use quorate_setup::VERSION;
 use quorate_setup::config::Config;
 use quorate_setup::coordinators::local::Local;
 use quorate_state::artifacts::ArtifactChooser;
+use quorate_state::migrations;
 use quorate_store::Store;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -126,6 +127,7 @@ impl Daemon {
             Some((store, leading)) => (Arc::new(store), Some(leading)),
             None => (Arc::new(Store::open(&state.join("store"))?), None),
         };
+        migrations::migrate(&store).await?;
         match leading {
             // The store may later move to this machine's disk.
             Some(_) => machine::release(&store).await?,
@@ -140,7 +142,6 @@ impl Daemon {
         let (sessions, events) = Sessions::new();
         let sessions = Arc::new(sessions);
         let artifacts = Artifacts::open(state.join("artifacts"), Arc::clone(&store))?;
-        artifacts.attribute_earlier().await?;
         let artifacts = Arc::new(artifacts);
         let session_listener = session_listener?;
         let enroll_listener = listen(config.enroll_listen()?)?;
@@ -179,6 +180,7 @@ impl Daemon {
             engine: Arc::clone(&engine),
             state: State::new(leading),
         });
+        coordinators.record_store_version().await?;
         let transfers = Arc::default();
         let backups = Backups::new(Sources {
             engine: Arc::clone(&engine),
@@ -273,6 +275,7 @@ async fn lead(parts: Components) {
     let mut tasks = tokio::task::JoinSet::new();
     let _operating = parts.epoch.newer().is_none().then(|| {
         tasks.spawn(Arc::clone(&parts.coordinators).pulse());
+        tasks.spawn(Arc::clone(&parts.coordinators).follow_upgrades());
         tasks.spawn(Arc::clone(&parts.application).run());
         tasks.spawn(Arc::clone(&parts.backups).run());
         parts.engine.operate(parts.coordinators.clone())

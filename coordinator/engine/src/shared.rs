@@ -321,10 +321,7 @@ impl Shared {
             return Ok(None);
         };
         let node = self.store.read::<NodeRecord>(&Key::node(&id))?;
-        // Release 0.2.0 stored it only with the join.
-        let join = self.store.read::<JoinRecord>(&Key::join(name))?;
-        let of_join = join.filter(|it| it.node_id == id).map(|it| it.placement);
-        Ok(node.and_then(|it| it.placement).or(of_join))
+        Ok(node.and_then(|it| it.placement))
     }
 
     /// The record of the cluster that this node belongs to.

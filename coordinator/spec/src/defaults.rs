@@ -9,7 +9,7 @@ mod tests;
 use super::Spec;
 use quorate_proto::kubeadm::documents::parse;
 use quorate_proto::kubeadm::encryption;
-use quorate_proto::kubeadm::security::{self, Security};
+use quorate_proto::kubeadm::security::Security;
 use quorate_proto::v1::{CheckName, Code, Defaults, Finding, Problem, Severity};
 use serde_json::Value;
 
@@ -79,17 +79,12 @@ pub fn apply(spec: &mut Spec, defaults: Defaults) {
         return;
     }
     spec.cluster.set_defaults(defaults);
-    if has_section(spec) {
-        return;
+    if spec.documents.security.is_none()
+        && let Some(implied) = ApiServer::of(spec).implied_security(defaults)
+    {
+        spec.documents.security = Some(implied);
+        spec.cluster.kubeadm_documents = spec.documents.render();
     }
-    let section = ApiServer::of(spec).implied_security(defaults);
-    let texts = &mut spec.cluster.kubeadm_documents;
-    let generated = section.and_then(|section| super::security::generate(&section, texts).ok());
-    texts.extend(generated.map(|generated| generated.text));
-}
-
-fn has_section(spec: &Spec) -> bool {
-    security::split(&spec.cluster.kubeadm_documents).1.is_some()
 }
 
 /// Names a cluster whose file leaves its Secrets in clear, or its requests unrecorded. That is no warning if the file says so.
@@ -107,7 +102,7 @@ pub fn finding(spec: &Spec) -> Option<Finding> {
             "the cluster file leaves Secrets in clear in etcd and its snapshots, and keeps no audit log"
         }
     };
-    let (severity, next) = match has_section(spec) {
+    let (severity, next) = match spec.documents.security.is_some() {
         true => (
             Severity::Ignored,
             "turn on encryptSecrets and auditLog in the security section".to_owned(),

@@ -14,6 +14,7 @@ mod nodes;
 mod tests;
 
 use super::backups::{self, Backups};
+use super::documents::Documents;
 use super::file::{self, ClusterFile, Mode, Role};
 use super::files::{self, SpecFile};
 use super::https::{self, Https};
@@ -44,6 +45,9 @@ pub const STATS_PORT: u16 = 8080;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Spec {
     pub cluster: ClusterConfig,
+    /// `cluster.kubeadm_documents` is rendered from this when a file is applied, so that a new release changes no node.
+    #[serde(default)]
+    pub documents: Documents,
     pub mode: Mode,
     #[serde(default)]
     pub virtual_ip: Option<String>,
@@ -449,13 +453,8 @@ impl Resolver<'_> {
         self.check_virtual_ip_subnets(virtual_ip.as_deref(), &cluster);
         cluster.kubeadm_documents = self.check_documents(documents, &cluster, &nodes);
         self.check_external_etcd(&nodes, &cluster);
-        let delay = self.or_report(super::shutdown_delay::generate(
-            self.file,
-            &cluster.kubeadm_documents,
-        ));
-        cluster.kubeadm_documents.extend(delay);
-        let secured = self.security(&cluster.kubeadm_documents);
-        cluster.kubeadm_documents.extend(secured);
+        let documents = self.with_generated(std::mem::take(&mut cluster.kubeadm_documents));
+        cluster.kubeadm_documents = documents.render();
         let manifests = self.manifests();
         let https = self.or_report(https::resolve(self.file, self.attachments));
         let manifests = self.with_traefik(manifests, &nodes, &cluster.pod_subnet, https.as_ref());
@@ -478,6 +477,7 @@ impl Resolver<'_> {
         let prove_within = self.file.load_balancer.prove_within.as_deref();
         Spec {
             cluster,
+            documents,
             mode: self.file.load_balancer.mode,
             virtual_ip,
             stats_port: self.file.load_balancer.stats_port.unwrap_or(STATS_PORT),

@@ -27,10 +27,12 @@ const CIPHERS: [&str; 6] = [
     "TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305",
 ];
 
-pub struct Generated {
+pub(crate) struct Generated {
     pub text: String,
     /// The user's settings that differ from the section's.
     pub overridden: Vec<String>,
+    /// The flags and the kubelet's fields that the text sets.
+    pub settings: Vec<String>,
 }
 
 struct Builder {
@@ -38,24 +40,29 @@ struct Builder {
     cluster: Value,
     kubelet: Value,
     overridden: Vec<String>,
+    settings: Vec<String>,
 }
 
 /// `texts` are the user's documents.
-pub fn generate(section: &Security, texts: &[String]) -> Result<Generated, FieldError> {
-    let mut it = Builder {
-        user: parse(texts).unwrap_or_default(),
-        cluster: Kind::Cluster.document(),
-        kubelet: Kind::Kubelet.document(),
-        overridden: Vec::new(),
-    };
-    let is_rootless =
-        it.user_field(Kind::Cluster, "/featureGates/RootlessControlPlane") == Some(&json!(true));
+pub(crate) fn check(section: &Security, texts: &[String]) -> Result<(), FieldError> {
+    let gate = "/featureGates/RootlessControlPlane";
+    let is_rootless = Builder::new(texts).user_field(Kind::Cluster, gate) == Some(&json!(true));
     if is_rootless && (section.encrypt_secrets || section.audit_log) {
         let what = "with RootlessControlPlane, the API server can neither read the encryption key nor write the audit log: set encryptSecrets and auditLog to false";
         return Err(("security", what.to_owned()));
     }
+    Ok(())
+}
+
+/// `texts` are the user's documents.
+pub(crate) fn generate(
+    section: &Security,
+    texts: &[String],
+    has_shutdown_delay: bool,
+) -> Generated {
+    let mut it = Builder::new(texts);
     // Pods reach an API server through its Service until kube-proxy has noticed that it stops.
-    if shutdown_delay::split(texts).1.is_none() {
+    if !has_shutdown_delay {
         it.api_server(shutdown_delay::FLAG, "3s");
     }
     if section.encrypt_secrets {
@@ -87,13 +94,25 @@ pub fn generate(section: &Security, texts: &[String]) -> Result<Generated, Field
         it.api_server("tls-cipher-suites", &CIPHERS.join(","));
         it.kubelet("tlsCipherSuites", json!(CIPHERS));
     }
-    Ok(Generated {
-        text: format!("{}{}\n---\n{}\n", section.header(), it.cluster, it.kubelet),
+    let (section, cluster, kubelet) = (json!(section), it.cluster, it.kubelet);
+    Generated {
+        text: format!("# Generated from security: {section}\n{cluster}\n---\n{kubelet}\n"),
         overridden: it.overridden,
-    })
+        settings: it.settings,
+    }
 }
 
 impl Builder {
+    fn new(texts: &[String]) -> Self {
+        Builder {
+            user: parse(texts).unwrap_or_default(),
+            cluster: Kind::Cluster.document(),
+            kubelet: Kind::Kubelet.document(),
+            overridden: Vec::new(),
+            settings: Vec::new(),
+        }
+    }
+
     fn audit_log(&mut self) {
         if self.api_server("audit-log-path", &format!("{AUDIT_FOLDER}/audit.log")) {
             // A later document replaces the whole list.
@@ -150,6 +169,7 @@ impl Builder {
             }
             Some(_) => {}
             None => {
+                self.settings.push(format!("--{name}"));
                 let list = &mut self.cluster[component]["extraArgs"];
                 let earlier = list.as_array().into_iter().flatten().cloned();
                 *list = earlier
@@ -169,7 +189,10 @@ impl Builder {
                 return false;
             }
             Some(_) => {}
-            None => self.kubelet[field] = value,
+            None => {
+                self.settings.push(field.to_owned());
+                self.kubelet[field] = value;
+            }
         }
         true
     }

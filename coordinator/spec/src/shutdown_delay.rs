@@ -1,18 +1,17 @@
-//! Turns `loadBalancer.shutdownDelay` into a kubeadm document (pure). It follows the user's, and precedes those of `security`.
+//! Validates `loadBalancer.shutdownDelay`, and turns it into a kubeadm document (pure).
 
 use super::FieldError;
 use super::duration::seconds_in;
 use super::file::ClusterFile;
+use quorate_proto::kubeadm::SHUTDOWN_DELAY_SECONDS;
 use quorate_proto::kubeadm::documents::{Kind, parse};
-use quorate_proto::kubeadm::{SHUTDOWN_DELAY_SECONDS, security};
 use serde_json::json;
 
 pub const FLAG: &str = "shutdown-delay-duration";
 const FIELD: &str = "loadBalancer.shutdownDelay";
-const HEADER: &str = "# Generated from loadBalancer.shutdownDelay: ";
 
 /// `texts` are the user's documents.
-pub fn generate(file: &ClusterFile, texts: &[String]) -> Result<Option<String>, FieldError> {
+pub fn resolve(file: &ClusterFile, texts: &[String]) -> Result<Option<u32>, FieldError> {
     let Some(text) = &file.load_balancer.shutdown_delay else {
         return Ok(None);
     };
@@ -37,16 +36,11 @@ pub fn generate(file: &ClusterFile, texts: &[String]) -> Result<Option<String>, 
             ),
         ));
     }
-    let mut document = Kind::Cluster.document();
-    document["apiServer"] = json!({"extraArgs": [{"name": FLAG, "value": format!("{seconds}s")}]});
-    Ok(Some(format!("{HEADER}{seconds}s\n{document}\n")))
+    Ok(Some(seconds))
 }
 
-/// The user's texts among a cluster's kubeadm documents, and the field's value.
-pub fn split(texts: &[String]) -> (&[String], Option<&str>) {
-    let texts = security::split(texts).0;
-    let delay = texts
-        .last()
-        .and_then(|last| last.lines().next()?.strip_prefix(HEADER));
-    (&texts[..texts.len() - usize::from(delay.is_some())], delay)
+pub fn render(seconds: u32) -> String {
+    let mut document = Kind::Cluster.document();
+    document["apiServer"] = json!({"extraArgs": [{"name": FLAG, "value": format!("{seconds}s")}]});
+    format!("# Generated from {FIELD}: {seconds}s\n{document}\n")
 }

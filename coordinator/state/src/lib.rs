@@ -13,6 +13,7 @@ pub mod images;
 mod in_effect;
 pub mod kind;
 pub mod load_balancer;
+pub mod migrations;
 pub mod node_index;
 pub mod pending_settings;
 pub mod records;

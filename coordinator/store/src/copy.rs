@@ -1,17 +1,20 @@
-//! A point-in-time copy of all records, which backups write and restore line by line.
+//! A point-in-time copy of all records, which backups write and restore line by line, and migrations edit.
 
 use super::lock::Lock;
-use super::record::{Records, Revision};
+use super::record::{Record, Records, Revision};
 use super::recovery::{self, Paths};
+use super::transaction::Change;
 use super::wal::Written;
-use super::{Key, Prefix, Store, StoreError, decode, json_line, replicated};
+use super::{Key, Kind, Prefix, Store, StoreError, Transaction, decode, json_line, replicated};
 use crate::etcd::Client;
 use quorate_pki::Cipher;
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 use std::path::Path;
+use std::sync::Arc;
 
 /// Shares its records with the store, so it needs little extra memory.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Copy {
     pub(super) records: Records,
 }
@@ -56,6 +59,40 @@ impl Copy {
         let record = self.records.get(key.as_str());
         let entry = record.map(|record| decode::<T>(key.as_str(), &record));
         Ok(entry.transpose()?.map(|entry| entry.value))
+    }
+
+    pub fn revision_of(&self, key: &Key) -> Option<Revision> {
+        self.records.get(key.as_str()).map(|record| record.revision)
+    }
+
+    /// Replaces each record of this kind for which `edit` returns a value. `edit` also gets the rest of the key.
+    pub fn edit(
+        &mut self,
+        kind: Kind,
+        edit: impl Fn(&str, &Value) -> Option<Value>,
+    ) -> Result<(), StoreError> {
+        let prefix = Prefix::all(kind);
+        for (key, record) in self.records.below(prefix.as_str()) {
+            let Some(new) = edit(&prefix.rest(&key), &decode(&key, &record)?.value) else {
+                continue;
+            };
+            let (revision, value) = (record.revision, new.to_string().into_bytes());
+            self.records
+                .apply(key, Some(Arc::new(Record { revision, value })));
+        }
+        Ok(())
+    }
+
+    /// The transaction that writes what has been edited since the copy was `before`, if there is anything.
+    pub fn changes_since(&self, before: &Copy) -> Option<Transaction> {
+        let mut transaction = Transaction::new();
+        for (key, record) in &self.records.map {
+            if before.records.map.get(key) != Some(record) {
+                let put = Change::Put(Key(key.to_string()), record.value.clone());
+                transaction.changes.push(put);
+            }
+        }
+        (!transaction.changes.is_empty()).then_some(transaction)
     }
 
     pub fn len(&self) -> usize {

@@ -32,7 +32,7 @@ pub enum Kind {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Key(String);
+pub struct Key(pub(crate) String);
 
 impl Key {
     pub fn new(kind: Kind, parts: &[&str]) -> Self {
@@ -68,6 +68,16 @@ impl Key {
 
     pub fn cluster(name: &str) -> Self {
         Key::new(Kind::Cluster, &[name])
+    }
+
+    /// Each leader writes it when it starts.
+    pub fn epoch() -> Self {
+        Key::meta("epoch")
+    }
+
+    /// The time of the last restore, in Unix seconds.
+    pub fn restored() -> Self {
+        Key::meta("restored")
     }
 
     pub fn failed_checks(cluster: &str) -> Self {

@@ -13,8 +13,6 @@ pub const AUDIT_POLICY: &str = "/etc/kubernetes/pki/quorate-audit-policy.json";
 pub const ENFORCE_LABEL: &str = "pod-security.kubernetes.io/enforce";
 /// Pod Security does not apply to it.
 pub const EXEMPT_NAMESPACE: &str = "kube-system";
-/// The generated text begins with this comment, which continues with the section.
-const HEADER: &str = "# Generated from security: ";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "camelCase")]
@@ -73,11 +71,6 @@ impl Security {
         default_seccomp: false,
         pod_security: PodSecurity::Privileged,
     };
-
-    /// The first line of the generated text.
-    pub fn header(&self) -> String {
-        format!("{HEADER}{}\n", serde_json::json!(self))
-    }
 }
 
 impl PodSecurity {
@@ -88,18 +81,6 @@ impl PodSecurity {
     pub fn config(self) -> String {
         format!("/etc/kubernetes/pki/quorate-pod-security-{self}.json")
     }
-}
-
-/// The user's texts of a cluster's kubeadm documents, and the section with its generated text, if there is one.
-pub fn split(texts: &[String]) -> (&[String], Option<(Security, &str)>) {
-    let generated = texts.split_last().and_then(|(last, others)| {
-        let section = last.lines().next()?.strip_prefix(HEADER)?;
-        Some((
-            others,
-            Some((serde_json::from_str(section).ok()?, last.as_str())),
-        ))
-    });
-    generated.unwrap_or((texts, None))
 }
 
 /// Where each control plane keeps a copy of [`ENCRYPTION_CONFIG`] after its cluster has been forgotten and reset.

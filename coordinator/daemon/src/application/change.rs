@@ -67,7 +67,7 @@ impl Change {
     }
 }
 
-/// The form of 0.4.0. An update may upgrade quorate, so coordinators of both releases work on one change.
+/// An update may upgrade quorate, so the next release continues a change that this one has stored.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 struct Stored {
@@ -84,8 +84,7 @@ struct Stored {
     endpoint: Option<Endpoint>,
     has_virtual_ip: bool,
     ready_without: Vec<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    keep_data: Option<StoredKeepData>,
+    copy_id: String,
     #[serde(skip_serializing_if = "accepts_nothing")]
     accepted: Accepted,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -94,80 +93,6 @@ struct Stored {
 
 fn accepts_nothing(accepted: &Accepted) -> bool {
     *accepted == Accepted::default()
-}
-
-/// The stored state of the step `KeepData`. It is kept apart from the other steps, because 0.4.0 cannot read the step's name, and
-/// would mistake its operation for the next step's. Once it has failed, it is among the others.
-#[derive(Default, Serialize, Deserialize)]
-#[serde(default)]
-struct StoredKeepData {
-    operation: Option<String>,
-    has_ended: bool,
-    copy: StoredCopy,
-}
-
-#[derive(Default, Serialize, Deserialize)]
-#[serde(default)]
-struct StoredCopy {
-    id: String,
-    /// Version 0.5.0 named the claims without a copy here.
-    #[serde(skip_serializing)]
-    warnings: Vec<String>,
-}
-
-impl StoredKeepData {
-    fn take_from(progress: &mut Progress, id: String) -> Option<Self> {
-        if !progress.includes(ChangeStep::KeepData) {
-            return None;
-        }
-        let is_current = progress.step() == Some(ChangeStep::KeepData);
-        let running = progress.operation.take_if(|_| is_current);
-        progress
-            .remaining
-            .retain(|step| *step != ChangeStep::KeepData);
-        let mut ended = progress.ended.iter();
-        let at = ended.position(|ended| {
-            ended.step == ChangeStep::KeepData && ended.outcome == Outcome::Succeeded
-        });
-        let ended = at.map(|at| progress.ended.remove(at));
-        Some(StoredKeepData {
-            has_ended: ended.is_some(),
-            operation: ended.map_or(running, |ended| ended.operation),
-            copy: StoredCopy {
-                id,
-                ..StoredCopy::default()
-            },
-        })
-    }
-
-    /// An update that 0.4.0 has planned or rewritten gets the step too, unless the charts are being changed already.
-    fn implied_by(progress: &Progress) -> Option<Self> {
-        let is_next = progress.step() == Some(ChangeStep::UpdateApplication);
-        let has_begun = is_next && progress.operation.is_some();
-        let is_ahead = progress.remaining.contains(&ChangeStep::UpdateApplication) && !has_begun;
-        (is_ahead && progress.includes(ChangeStep::AddArtifacts)).then(Self::default)
-    }
-
-    fn put_into(self, progress: &mut Progress) -> StoredCopy {
-        if self.has_ended {
-            let mut ended = progress.ended.iter();
-            let at = ended.position(|ended| ended.step == ChangeStep::UpdateApplication);
-            let step = EndedStep {
-                step: ChangeStep::KeepData,
-                operation: self.operation,
-                outcome: Outcome::Succeeded,
-            };
-            let at = at.unwrap_or(progress.ended.len());
-            progress.ended.insert(at, step);
-        } else {
-            let mut remaining = progress.remaining.iter();
-            if let Some(at) = remaining.position(|step| *step == ChangeStep::UpdateApplication) {
-                progress.remaining.insert(at, ChangeStep::KeepData);
-                progress.operation = self.operation.or(progress.operation.take());
-            }
-        }
-        self.copy
-    }
 }
 
 impl From<Stored> for Change {
@@ -184,22 +109,16 @@ impl From<Stored> for Change {
             },
         });
         let ended = ended.collect();
-        let mut progress = Progress {
+        let progress = Progress {
             ended,
             remaining: steps.collect(),
             operation: id(stored.operation),
             is_stopped: stored.stopped_by.is_some(),
             accepted: stored.accepted,
         };
-        let keep_data = stored.keep_data.or(StoredKeepData::implied_by(&progress));
-        let copy = keep_data.map(|step| step.put_into(&mut progress));
-        let copy = copy.unwrap_or_default();
-        let mut waived = stored.waived;
-        let of_copy = copy.warnings.into_iter();
-        waived.extend(of_copy.map(|warning| (ChangeStep::KeepData, warning)));
         Change {
-            copy_id: copy.id,
-            waived,
+            copy_id: stored.copy_id,
+            waived: stored.waived,
             ordered_by: stored.ordered_by,
             cluster: stored.cluster,
             goal: match (stored.endpoint, stored.has_virtual_ip) {
@@ -220,8 +139,7 @@ impl From<Change> for Stored {
     fn from(change: Change) -> Self {
         let endpoint = change.balancer().map(Balancer::endpoint).cloned();
         let has_virtual_ip = change.balancer().and_then(Balancer::virtual_ip).is_some();
-        let mut progress = change.progress;
-        let keep_data = StoredKeepData::take_from(&mut progress, change.copy_id);
+        let progress = change.progress;
         let ended_steps = progress.ended.iter().map(|ended| ended.step);
         let steps = ended_steps.chain(progress.remaining).collect();
         let ended = progress.ended.into_iter().map(|ended| {
@@ -240,7 +158,7 @@ impl From<Change> for Stored {
             endpoint,
             has_virtual_ip,
             ready_without: change.ready_without,
-            keep_data,
+            copy_id: change.copy_id,
             accepted: progress.accepted,
             waived: change.waived,
         }
@@ -254,7 +172,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn a_change_is_stored_as_an_older_standby_reads_it() {
+    fn a_change_keeps_its_stored_form() {
         let stored = json!({
             "ordered_by": "admin/a",
             "cluster": "c",
@@ -266,6 +184,7 @@ mod tests {
             "endpoint": {"host": "10.0.0.9", "port": 8443},
             "has_virtual_ip": true,
             "ready_without": [],
+            "copy_id": "",
         });
         let change: Change = serde_json::from_value(stored.clone()).unwrap();
         assert_eq!(
@@ -273,31 +192,6 @@ mod tests {
             State::Advancing(ChangeStep::MoveEndpoint)
         );
         assert_eq!(json!(change), stored);
-    }
-
-    #[test]
-    fn an_older_coordinator_sees_nothing_of_the_copy() {
-        let planned = json!({"steps": ["AddArtifacts", "UpdateApplication"]});
-        let mut change: Change = serde_json::from_value(planned.clone()).unwrap();
-        let steps = [
-            ChangeStep::AddArtifacts,
-            ChangeStep::KeepData,
-            ChangeStep::UpdateApplication,
-        ];
-        assert_eq!(change.progress.remaining, steps);
-        for step in steps {
-            change.progress.operation = Some(format!("{step:?}"));
-            for _ in ["running", "ended"] {
-                let stored = json!(change);
-                assert_eq!(stored["steps"], planned["steps"]);
-                assert_ne!(stored["operation"], "KeepData");
-                let read: Change = serde_json::from_value(stored).unwrap();
-                assert_eq!(read.progress, change.progress);
-                if change.progress.step() == Some(step) {
-                    change.progress.succeed();
-                }
-            }
-        }
     }
 
     #[test]
@@ -324,32 +218,5 @@ mod tests {
             assert_eq!((read.progress.state(), &read.progress), (state, &progress));
             progress.succeed();
         }
-    }
-
-    #[test]
-    fn an_update_that_0_5_0_has_taken_past_a_failed_copy_continues() {
-        let stored = json!({
-            "steps": ["AddArtifacts", "UpdateApplication"],
-            "ended": [["", true]],
-            "keep_data": {"operation": "first", "has_ended": true, "copy": {"id": "a", "warnings": ["none"]}},
-        });
-        let mut change: Change = serde_json::from_value(stored).unwrap();
-        for _ in ["as 0.5.0 has stored it", "as it is stored again"] {
-            assert_eq!(change.progress.remaining, [ChangeStep::UpdateApplication]);
-            assert_eq!(change.waived, [(ChangeStep::KeepData, "none".to_owned())]);
-            assert_eq!(change.copy_id, "a");
-            change = serde_json::from_value(json!(change)).unwrap();
-        }
-    }
-
-    #[test]
-    fn no_copy_is_made_once_an_older_coordinator_has_begun_to_change_the_charts() {
-        let stored = json!({
-            "steps": ["AddArtifacts", "UpdateApplication"],
-            "ended": [["", true]],
-            "operation": "second",
-        });
-        let change: Change = serde_json::from_value(stored).unwrap();
-        assert_eq!(change.progress.remaining, [ChangeStep::UpdateApplication]);
     }
 }

@@ -4,6 +4,7 @@ use super::{Coordinators, lock};
 use quorate_proto::v1::coordinator_message::Message;
 use quorate_proto::v1::*;
 use quorate_setup::coordinators::record::{Record, Stage};
+use quorate_state::migrations;
 use quorate_store::Kind;
 use std::sync::Arc;
 use std::time::Duration;
@@ -76,6 +77,26 @@ impl Coordinators {
                     .next(format!("try again when `quorate coordinator list` shows it as a standby; or: quorate coordinator remove {node}")));
             }
             sleep(POLL).await;
+        }
+    }
+
+    /// A standby that does not report may be of any release, so it keeps the store's version where it is.
+    pub async fn record_store_version(&self) -> Result<(), Problem> {
+        let record = Record::load(&self.store)?;
+        let own = self.own_node(&record).unwrap_or_default();
+        let standbys = record.standbys(&own);
+        let reports = standbys.map(|member| self.report(member).unwrap_or_default());
+        let known = Vec::from_iter(reports.map(|report| report.store_version));
+        Ok(migrations::record_version(&self.store, known).await?)
+    }
+
+    /// Raises the store's version once the last standby has been upgraded or removed.
+    pub async fn follow_upgrades(self: Arc<Self>) {
+        loop {
+            sleep(PULSE).await;
+            if let Err(problem) = self.record_store_version().await {
+                tracing::warn!(%problem, "cannot record the store's version");
+            }
         }
     }
 

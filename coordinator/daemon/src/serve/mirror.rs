@@ -79,6 +79,7 @@ async fn follow(
             version: VERSION.to_owned(),
             package_version: PACKAGE_VERSION.clone(),
             ca_pin: pin.clone(),
+            store_version: quorate_state::migrations::VERSION,
             artifacts: artifacts.files()?,
         };
         let told = client.clone().report(report).await;

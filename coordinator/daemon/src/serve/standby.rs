@@ -8,6 +8,7 @@ use quorate_proto::v1::{ArtifactRef, Problem};
 use quorate_setup::config::Config;
 use quorate_setup::coordinators::local::{self, Leader, Local};
 use quorate_setup::coordinators::record::Record;
+use quorate_state::migrations;
 use quorate_store::etcd::Leadership;
 use quorate_store::{Key, Kind, Store, Transaction};
 use std::sync::Arc;
@@ -85,21 +86,29 @@ async fn campaign(
             leadership.resign().await;
         }
         let store = store?;
-        let is_member = Record::load(&store)?
-            .members
-            .iter()
-            .any(|it| it.node_id == local.node_id);
-        let files = artifacts.files()?;
-        let mut missing = store.all::<ArtifactRef>(Kind::Artifact)?;
-        missing.retain(|it| !files.contains(&it.digest));
-        if is_member && (missing.is_empty() || has_yielded) {
-            forget(&store, &missing).await?;
-            return Ok((store, (local.node.clone(), leadership)));
+        if may_lead(&store, local)? {
+            let files = artifacts.files()?;
+            let mut missing = store.all::<ArtifactRef>(Kind::Artifact)?;
+            missing.retain(|it| !files.contains(&it.digest));
+            if missing.is_empty() || has_yielded {
+                forget(&store, &missing).await?;
+                return Ok((store, (local.node.clone(), leadership)));
+            }
         }
         leadership.resign().await;
         tokio::time::sleep(YIELD).await;
         has_yielded = true;
     }
+}
+
+/// One that is too old for the store stays a standby, so that the leader can upgrade it.
+fn may_lead(store: &Store, local: &Local) -> Result<bool, Problem> {
+    if let Err(problem) = migrations::ensure_known(&store.copy()) {
+        tracing::error!(%problem, "this coordinator cannot lead");
+        return Ok(false);
+    }
+    let members = Record::load(store)?.members;
+    Ok(members.iter().any(|it| it.node_id == local.node_id))
 }
 
 /// An artifact without a file would fail every node that needs it, and could not be told from one that works.

@@ -6,7 +6,6 @@ use crate::execute::orders::{self, RESTORE_SECONDS};
 use crate::execute::{query, snapshots};
 use crate::shared::Shared;
 use prost::Message;
-use quorate_access::epoch::restored_key;
 use quorate_planner::backups::Coverage;
 use quorate_planner::history::age::Observer;
 use quorate_planner::history::schedule::{Facts, HeldSnapshot};
@@ -83,7 +82,7 @@ impl Known {
 
 /// A cluster becomes another site when it is restored, and when its coordinator is, because the former one may still run.
 pub fn identity(shared: &Shared, record: &ClusterRecord) -> Identity {
-    let coordinator: Option<u64> = shared.store.read(&restored_key()).unwrap_or_default();
+    let coordinator: Option<u64> = shared.store.read(&Key::restored()).unwrap_or_default();
     let origin = record.origin.as_ref();
     Identity {
         cluster: record.name.clone(),

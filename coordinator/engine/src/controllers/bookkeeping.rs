@@ -6,24 +6,13 @@ use crate::operations::endpoint_rotation::admit;
 use quorate_planner::health::sans;
 use quorate_planner::membership::bootstrap;
 use quorate_planner::model::{
-    ActiveOperation, Adoption, DesiredState, EndpointRotation, EndpointRotationStage, Formation,
-    NodeName, ShutdownTarget, StepKind,
+    ActiveOperation, DesiredState, EndpointRotation, EndpointRotationStage, Formation, NodeName,
+    ShutdownTarget, StepKind,
 };
 use quorate_planner::operations::endpoint_rotation;
 use quorate_proto::v1::Problem;
-use quorate_state::{COORDINATOR, ClusterRecord, OperationKind, images};
+use quorate_state::{COORDINATOR, ClusterRecord, images};
 use quorate_store::Kind;
-
-/// Gives a running operation the state that its release did not store: 0.2.0 stored none for an adoption.
-pub async fn migrate(cx: &LoopState, view: &View) -> Result<bool, Problem> {
-    let kind = view.operation.as_ref().map(|it| &it.kind);
-    if kind != Some(&OperationKind::Adopt) || view.record.active.adoption().is_some() {
-        return Ok(false);
-    }
-    let record = view.record.with(ActiveOperation::Adoption(Adoption {}));
-    cx.commit(view.update(&record)).await?;
-    Ok(true)
-}
 
 /// Updates the record's isolation state and its `dirty` and `may_hold` sets from the nodes' reports.
 pub async fn record_nodes(cx: &LoopState, view: &View) -> Result<bool, Problem> {

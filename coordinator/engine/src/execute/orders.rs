@@ -63,6 +63,7 @@ pub fn standalone(
     cluster.id = record.id.clone();
     cluster.out_of_service = record.out_of_service.keys().cloned().collect();
     cluster.external_balancer = record.has_external_balancer();
+    cluster.hardening = record.spec.documents.hardening();
     cluster.restore = record.restore.clone().unwrap_or_default();
     let mut node = record.spec.node(on).map(|node| node.config.clone());
     if let Some(node) = &mut node {

@@ -153,7 +153,7 @@ impl Reconciler {
 
 /// Stores what the nodes report, before the planner decides. Returns whether the record changed.
 async fn record_observations(cx: &mut LoopState, view: &View) -> Result<bool, Problem> {
-    if bookkeeping::migrate(cx, view).await? || bookkeeping::record_nodes(cx, view).await? {
+    if bookkeeping::record_nodes(cx, view).await? {
         return Ok(true);
     }
     if entrances::record_services(cx, view).await?

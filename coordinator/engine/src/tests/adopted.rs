@@ -70,6 +70,8 @@ async fn an_adoption_that_0_2_began_goes_on() {
         .put(Key::cluster("c"), &record)
         .put(Key::operation(&operation.id), &operation);
     store.commit(put).await.expect("stored");
+    let migrated = quorate_state::migrations::migrate(&store).await;
+    migrated.expect("migrated");
     set_alive(&world, &["n3"], false);
 
     let engine = restart(&world, &store, &engine, &["n1", "n2"]).await;

@@ -10,6 +10,7 @@ use quorate_proto::v1::{ArtifactRef, Code, Decryption, FlagFileKind, Problem};
 use quorate_spec::Spec;
 use quorate_spec::addons::{self, Source};
 use quorate_state::artifacts::is_program;
+use quorate_state::migrations;
 use quorate_state::{ClusterRecord, desired, images};
 use quorate_store::{Kind, Prefix};
 use std::collections::BTreeSet;
@@ -26,7 +27,7 @@ pub struct Inventory {
 
 impl Inventory {
     pub fn read(contents: &Contents, cluster: &str) -> Result<Self, Problem> {
-        let records = file::read(contents.coordinator.as_slice())?.records;
+        let records = migrations::migrated(&file::read(contents.coordinator.as_slice())?.records)?;
         let record: ClusterRecord = records
             .read(&quorate_store::Key::cluster(cluster))?
             .ok_or_else(|| {

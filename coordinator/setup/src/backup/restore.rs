@@ -10,14 +10,15 @@ use crate::init::{
     make_state_folder, write_configuration,
 };
 use quorate_access::auth::{Files, TokenRecord};
-use quorate_access::epoch::{machine, restored_key, superseded_key};
+use quorate_access::epoch::{machine, superseded_key};
 use quorate_planner::model::{ActiveOperation, ChangeKind, ShutdownTarget};
 use quorate_proto::v1::{ArtifactRef, Code, CredentialState, OperationState, Problem};
 use quorate_state::backups::Origin;
+use quorate_state::migrations;
 use quorate_state::records::{
     ClusterRecord, IsolationRecord, MembershipLockRecord, OperationRecord,
 };
-use quorate_store::{GAP, Key, Kind, Prefix, Store, StoreError, Transaction};
+use quorate_store::{Copy, GAP, Key, Kind, Prefix, Store, StoreError, Transaction};
 use quorate_system::clock;
 use quorate_system::files::{make_folder, problem};
 use std::path::{Path, PathBuf};
@@ -65,6 +66,7 @@ pub struct Invalidated {
 impl RestoreOptions<'_> {
     /// Fails if [`restore`] would refuse these options.
     pub fn validate(&self) -> Result<(), Problem> {
+        migrations::ensure_known(&self.backup.records)?;
         config(self).and(present(self)).map(drop)
     }
 }
@@ -72,12 +74,13 @@ impl RestoreOptions<'_> {
 pub async fn restore(wanted: RestoreOptions<'_>) -> Result<RestoreReport, Problem> {
     // Validate all input before changing anything.
     let backup = &wanted.backup;
+    let records = migrations::migrated(&backup.records)?;
     let config = config(&wanted)?;
     let present = present(&wanted)?;
     make_state_folder(wanted.state_dir)?;
     make_config_folder(wanted.config_dir)?;
     let moved = move_existing_aside(wanted.state_dir, present).await?;
-    let state = put_state(&config, backup);
+    let state = put_state(&config, backup, &records);
     let (invalidated, context, pin) = as_owner(wanted.state_dir, state).await?;
     Ok(RestoreReport {
         made_unix_ms: backup.made_unix_ms,
@@ -179,12 +182,13 @@ fn aside(path: &Path, state_dir: &Path, suffix: &str) -> Result<PathBuf, Problem
 async fn put_state(
     config: &Config,
     backup: &Backup,
+    records: &Copy,
 ) -> Result<(Invalidated, ContextFile, String), Problem> {
     let installation = &backup.installation;
     Files::new(&config.state_dir)
         .write_ca(&installation.ca_cert_pem, &installation.ca_key_pem())?;
     let folder = config.state_dir.join("store");
-    Store::create(&folder, &backup.records)?;
+    Store::create(&folder, records)?;
     let store = Store::open(&folder)?;
     let invalidated = invalidate_stale(&store, &config.state_dir, backup).await?;
     let (context, pin) = first_admin(config, store, WHO).await?;
@@ -197,7 +201,7 @@ async fn invalidate_stale(
     state_dir: &Path,
     backup: &Backup,
 ) -> Result<Invalidated, Problem> {
-    let before: u64 = store.read(&restored_key())?.unwrap_or_default();
+    let before: u64 = store.read(&Key::restored())?.unwrap_or_default();
     let now = u64::try_from(clock::unix()).unwrap_or_default();
     let restored = now.max(before.saturating_add(1));
     let detail = format!(
@@ -215,7 +219,7 @@ async fn invalidate_stale(
         Ok(())
     };
     let mut change = Record::update(store, change, dissolve)?
-        .put(restored_key(), &restored)
+        .put(Key::restored(), &restored)
         // Their users may have signed out since.
         .delete(Key::console_sessions())
         .delete(superseded_key())

@@ -1,6 +1,7 @@
 use super::*;
 use crate::resolve::valid;
 use crate::{export, settings};
+use quorate_proto::kubeadm::security::ENCRYPTION_CONFIG;
 use std::collections::BTreeMap;
 
 const FILE: &str = "name: a\ndistribution: kubeadm\nversion: v1.33.1\nnodes: [{name: a, address: 192.0.2.1, roles: [control-plane]}]\n";
@@ -23,8 +24,11 @@ fn flags(arguments: &str) -> String {
 }
 
 fn generated(spec: &Spec) -> &str {
-    let section = security::split(&spec.cluster.kubeadm_documents).1;
-    section.map_or("", |(_, text)| text)
+    let last = spec
+        .documents
+        .security
+        .and(spec.cluster.kubeadm_documents.last());
+    last.map_or("", String::as_str)
 }
 
 #[test]
@@ -58,7 +62,7 @@ fn a_new_cluster_gets_what_its_file_neither_has_nor_declines() {
 
         let file = crate::file::parse(&format!("{FILE}{rest}")).unwrap();
         let path = crate::encryption::path(&file, &BTreeMap::new(), OF_NEW_CLUSTERS);
-        let is_ours = path == Some(security::ENCRYPTION_CONFIG.into());
+        let is_ours = path == Some(ENCRYPTION_CONFIG.into());
         assert_eq!(is_ours, encrypts, "{rest}");
     }
 }

@@ -2,12 +2,11 @@
 //! nor a proxy, nor registries.
 
 use super::yaml::{field, nodes};
+use crate::Spec;
 use crate::address::host_port;
 use crate::rollout::Share;
 use crate::storage::Check;
-use crate::{Spec, shutdown_delay};
 use quorate_planner::model::{DeadNodePolicy, Publishing};
-use quorate_proto::kubeadm::security;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
@@ -69,7 +68,7 @@ fn fields(spec: &Spec, attachments: &mut Attachments) -> Vec<(&'static str, Valu
         "statsPort": spec.stats_port,
         "statsAddress": spec.stats_addresses,
         "proveWithin": duration(u64::from(spec.probes * crate::probes::PAUSE_SECONDS)),
-        "shutdownDelay": shutdown_delay::split(&spec.cluster.kubeadm_documents).1,
+        "shutdownDelay": spec.documents.shutdown_delay_seconds.map(|it| format!("{it}s")),
         "frontends": Value::from_iter(frontends),
         "services": (spec.publishing != Publishing::Off).then_some(true),
     });
@@ -123,14 +122,7 @@ fn fields(spec: &Spec, attachments: &mut Attachments) -> Vec<(&'static str, Valu
         ),
         ("rollout", rollout),
         ("maintenance", maintenance),
-        (
-            "security",
-            json!(
-                security::split(&spec.cluster.kubeadm_documents)
-                    .1
-                    .map(|it| it.0)
-            ),
-        ),
+        ("security", json!(spec.documents.security)),
         ("files", files(spec, attachments)),
     ]
 }
@@ -156,7 +148,7 @@ fn kubernetes(spec: &Spec, attachments: &mut Attachments) -> Value {
         "serviceSubnet": cluster.service_subnet,
         "dnsDomain": cluster.dns_domain,
         "kubeletCertificateNames": spec.kubelet_names,
-        "config": shutdown_delay::split(&cluster.kubeadm_documents).0.join("\n---\n"),
+        "config": spec.documents.own.join("\n---\n"),
         "addons": Vec::from_iter(spec.manifests.iter().map(|it| &it.name)),
         "containerd": {
             "dropIns": drop_ins,

@@ -1,10 +1,12 @@
 //! Validates the user's kubeadm documents, so that errors are reported at once rather than when a node joins.
 
 use super::{Resolver, SpecNode};
+use crate::documents::Documents;
 use crate::kubeadm::managed::ManagedFields;
 use crate::kubeadm::{Findings, arguments, convert, schema};
-use crate::security;
+use crate::{security, shutdown_delay};
 use quorate_proto::kubeadm::documents::{Kind, kind_of, read};
+use quorate_proto::kubeadm::security::Security;
 use quorate_proto::kubeadm::{guard, ours};
 use quorate_proto::v1::{ClusterConfig, NodeConfig, Problem};
 use serde_json::Value;
@@ -84,8 +86,24 @@ impl Resolver<'_> {
         texts
     }
 
-    /// The documents of the `security` section, which follow the user's `texts`.
-    pub(super) fn security(&mut self, texts: &[String]) -> Option<String> {
+    /// Adds the fields of the file that stand for further documents to the user's `own`.
+    pub(super) fn with_generated(&mut self, own: Vec<String>) -> Documents {
+        let documents = Documents {
+            shutdown_delay_seconds: self.or_report(shutdown_delay::resolve(self.file, &own)),
+            security: self.security(&own),
+            own,
+        };
+        if let Some(generated) = documents
+            .of_security()
+            .filter(|it| !it.overridden.is_empty())
+        {
+            let names = generated.overridden.join(", ");
+            self.findings.warnings.push(format!("these settings of your kubeadm documents take precedence over the security section: {names}"));
+        }
+        documents
+    }
+
+    fn security(&mut self, texts: &[String]) -> Option<Security> {
         let section = self.file.security?;
         if !self.file.distribution.has_kubernetes() {
             self.report(
@@ -94,12 +112,7 @@ impl Resolver<'_> {
             );
             return None;
         }
-        let generated = self.or_report(security::generate(&section, texts).map(Some))?;
-        if !generated.overridden.is_empty() {
-            let names = generated.overridden.join(", ");
-            self.findings.warnings.push(format!("these settings of your kubeadm documents take precedence over the security section: {names}"));
-        }
-        Some(generated.text)
+        self.or_report(security::check(&section, texts).map(|()| Some(section)))
     }
 
     /// The cluster configuration in which the file's own networking fields override the documents'.

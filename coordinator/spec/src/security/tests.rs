@@ -1,6 +1,6 @@
 use crate::resolve::{Examined, examine, valid};
 use crate::settings;
-use quorate_proto::kubeadm::security::{ENCRYPTION_CONFIG, names, split};
+use quorate_proto::kubeadm::security::{ENCRYPTION_CONFIG, names};
 use std::collections::BTreeMap;
 
 const FILE: &str = "name: a\ndistribution: kubeadm\nversion: v1.33.1\nnodes: [{name: a, address: 192.0.2.1, roles: [control-plane]}]\n";
@@ -68,7 +68,7 @@ kubernetes:
 ",
     );
     let texts = &it.spec.cluster.kubeadm_documents;
-    let generated = split(texts).1.unwrap().1;
+    let generated = texts.last().unwrap();
     assert!(
         !names(texts, ENCRYPTION_CONFIG) && !setting_names(&it).contains(super::VERIFIES_KUBELETS)
     );
@@ -76,6 +76,9 @@ kubernetes:
         generated.contains("\"own\"") && generated.contains("\"quorate-audit\""),
         "{generated}"
     );
+    let settings = it.spec.documents.hardening().unwrap().settings;
+    let has = |name: &str| settings.iter().any(|setting| setting == name);
+    assert!(has("--audit-log-path") && has("seccompDefault") && !has("serverTLSBootstrap"));
     let named = "ClusterConfiguration apiServer.extraArgs.encryption-provider-config, KubeletConfiguration serverTLSBootstrap";
     assert!(
         it.warnings.iter().any(|it| it.ends_with(named)),

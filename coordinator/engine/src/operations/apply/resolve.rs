@@ -128,7 +128,8 @@ pub fn evaluate(
     let unchanged = existing.as_ref().is_some_and(|old| {
         let mut stored = old.spec.clone();
         if stored.cluster.kubeadm_documents == documents_as_written {
-            stored.cluster.kubeadm_documents = spec.cluster.kubeadm_documents.clone();
+            stored.documents.own = spec.documents.own.clone();
+            stored.cluster.kubeadm_documents = stored.documents.render();
         }
         hidden.is_none() && stored == spec && old.images == images
     });

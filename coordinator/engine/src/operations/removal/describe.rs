@@ -88,11 +88,10 @@ fn warnings(shared: &Shared, proposal: &Proposal, effects: &[QuorumEffect]) -> V
         ));
     }
     if updated.has_external_balancer() && config.member {
-        let when =
-            match quorate_spec::shutdown_delay::split(&updated.spec.cluster.kubeadm_documents).1 {
-                Some(_) => "afterwards",
-                None => "before you continue",
-            };
+        let when = match updated.spec.documents.shutdown_delay_seconds {
+            Some(_) => "afterwards",
+            None => "before you continue",
+        };
         warnings.push(format!(
             "quorate does not manage the load balancer: remove {node} ({}) from it {when}",
             config.address

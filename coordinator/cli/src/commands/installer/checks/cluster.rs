@@ -1,6 +1,6 @@
 //! What a customer's cluster has before any add-on or chart is installed.
 
-use quorate_proto::kubeadm::security::{self, PodSecurity};
+use quorate_proto::kubeadm::security::PodSecurity;
 use quorate_proto::releases::Minor;
 use quorate_spec::Spec;
 
@@ -25,9 +25,9 @@ pub struct Provided {
 
 impl Cluster {
     pub fn of(spec: &Spec) -> Option<Self> {
-        let (documents, section) = security::split(&spec.cluster.kubeadm_documents);
+        let documents = &spec.documents.own;
         // An installation gets the default section if the vendor's file has none.
-        let section = section.map(|(section, _)| section).unwrap_or_default();
+        let section = spec.documents.security.unwrap_or_default();
         Some(Cluster {
             kubernetes: Minor::parse(&spec.cluster.version)?,
             has_runtime_config: documents.iter().any(|text| text.contains("runtime-config")),
