@@ -4,7 +4,6 @@ use super::data::{with_database, with_local_volumes};
 use super::*;
 use quorate_engine::testing::harness::count_received;
 use quorate_planner::application::ChangeStep;
-use quorate_planner::model::VolumeSource;
 use quorate_setup::backup::key;
 
 fn accepting(no_copy: bool, no_backup: bool) -> DeployApplicationRequest {

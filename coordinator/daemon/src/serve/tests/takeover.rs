@@ -253,3 +253,26 @@ async fn a_failed_restore_changes_nothing() {
     assert_eq!(key(aside), before);
     assert!(moved.iter().any(|path| path.ends_with("store")));
 }
+
+#[tokio::test]
+async fn the_state_of_a_later_release_is_neither_served_nor_restored() {
+    let env = TestEnv::new().await;
+    let later = serde_json::json!({"number": u32::MAX, "release": "99.0.0"});
+    let store = &env.daemon.parts.store;
+    store.put(Key::meta("version"), &later).await.unwrap();
+    let (file, state) = (env.backup().await, env.state());
+    let config = env.daemon.parts.coordinators.config.clone();
+    env.daemon.stop().await;
+    let started = crate::serve::Daemon::start(&config, None).await;
+    assert_eq!(started.err().unwrap().code, "store-too-new");
+
+    let options = RestoreOptions {
+        backup: backup::check(&file).unwrap(),
+        state_dir: &state,
+        config_dir: &state.join("etc"),
+        advertise: &[],
+        force: true,
+    };
+    assert_eq!(restore(options).await.unwrap_err().code, "store-too-new");
+    assert!(state.join("store").exists());
+}

@@ -8,11 +8,8 @@ use quorate_planner::health;
 use quorate_planner::model::{DesiredMarkers, DesiredNode, NodeName, StepKind};
 use quorate_proto::coordinators::machine;
 use quorate_proto::limits::AGENT_PACKAGE;
-use quorate_proto::releases;
 use quorate_proto::v1::order::Action;
-use quorate_proto::v1::{
-    Adopt, ArtifactRef, ClusterConfig, Install, NodeConfig, OwnPort, Preflight,
-};
+use quorate_proto::v1::{Adopt, ArtifactRef, Install, NodeConfig, OwnPort, Preflight};
 use quorate_spec::{SpecNode, access, apt};
 use quorate_state::desired::{self, PROGRAMS};
 use quorate_state::{images, load_balancer};
@@ -256,43 +253,6 @@ impl OrderBuilder<'_> {
             sealed_access: !images_only && access::for_node(spec, &node.config).is_some(),
             packages_digest: markers.packages.0.clone(),
             ..Install::default()
-        }
-    }
-}
-
-/// Whether a node may keep the containerd of this version.
-fn containerd_suffices(cluster: &ClusterConfig, version: &str) -> bool {
-    let Some(kubernetes) = releases::Minor::parse(&cluster.version) else {
-        return false;
-    };
-    let is_accepted = |own| releases::accepts_containerd(kubernetes, own);
-    cluster.containerd_version.is_empty()
-        && releases::parse_version(version).is_some_and(is_accepted)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_containerd_suffices_until_kubernetes_or_the_file_needs_another() {
-        for (kubernetes, asked, own, expected) in [
-            ("v1.36.1", "", "1.7.24", true),
-            ("v1.38.0", "", "1.7.24", false),
-            ("v1.38.0", "", "2.1.9", true),
-            ("v1.36.1", "2.3.4", "1.7.24", false),
-            ("v1.36.1", "", "", false),
-        ] {
-            let cluster = ClusterConfig {
-                version: kubernetes.into(),
-                containerd_version: asked.into(),
-                ..ClusterConfig::default()
-            };
-            assert_eq!(
-                containerd_suffices(&cluster, own),
-                expected,
-                "{kubernetes} {asked} {own}"
-            );
         }
     }
 }
