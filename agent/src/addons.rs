@@ -4,6 +4,7 @@
 
 mod changed;
 mod cluster;
+mod network;
 mod pod_security;
 mod preview;
 mod put_back;

@@ -7,10 +7,9 @@ use crate::deployed::owners::{self, Owners};
 use crate::deployed::rollouts::{self, WorkloadStatus};
 use crate::deployed::{claims, objects};
 use crate::helm::{Revisions, secrets};
+use crate::kubernetes::health::causes::{explain, last_lines, read_pods};
 use crate::kubernetes::health::pod::{PodHealth, State};
-use crate::kubernetes::health::workload::{
-    Controller, Rollout, Workload, explain, last_lines, read_pods,
-};
+use crate::kubernetes::health::workload::{Controller, Rollout, Workload};
 use crate::kubernetes::prelude::*;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;

@@ -1,8 +1,9 @@
 //! Tests applying add-ons against a fake API server and a fake kubectl.
 
 use super::changed::Changed;
+use super::network::excludes_coredns;
 use super::roll_out::parse;
-use super::waiter::{AddonWaiter, DNS_GRACE, Phase, excludes_coredns};
+use super::waiter::{AddonWaiter, DNS_GRACE, Phase};
 use super::*;
 use crate::host::tool::Output;
 use crate::kubernetes::health::dns;

@@ -3,17 +3,22 @@
 //! Each poll finds the [`Phase`] that the cluster is in. Some phases end the wait once they have lasted for their grace period.
 
 use super::changed::Changed;
+use super::network::{
+    coredns_pods, dns_has_started, is_addon_on_host, network_plugin, no_node_takes_coredns,
+    waits_for_cloud,
+};
 use super::pod_security;
 use crate::activity::{Meter, Task};
 use crate::context::Context;
 use crate::deployed::held::HeldClaims;
 use crate::deployed::rollouts::{self, Failures, WorkloadStatus};
 use crate::host::logs::known_secrets;
+use crate::kubernetes::health::causes::log_lines;
 use crate::kubernetes::health::dns::{self, Resolution};
 use crate::kubernetes::health::findings::{lacks_network, no_network};
 use crate::kubernetes::health::pod::{PodHealth, State};
 use crate::kubernetes::health::quote_output;
-use crate::kubernetes::health::workload::{self, Controller, Workload};
+use crate::kubernetes::health::workload::Workload;
 use crate::kubernetes::objects::cloud;
 use crate::kubernetes::prelude::*;
 use k8s_openapi::api::core::v1::{Node, Pod};
@@ -308,9 +313,14 @@ impl<'a> AddonWaiter<'a> {
                     self.assess_network().await?
                 }
                 Resolution::Failed(problem) => match self.coredns_problem(&look.seen).await {
-                    Some(problem) if no_node_takes_coredns(look) => warning(format!(
-                        "every node has a taint that CoreDNS does not tolerate: {problem}"
-                    )),
+                    Some(problem)
+                        if !look.nodes_missing
+                            && no_node_takes_coredns(&look.seen, &look.nodes) =>
+                    {
+                        warning(format!(
+                            "every node has a taint that CoreDNS does not tolerate: {problem}"
+                        ))
+                    }
                     of_pods => Found::Waiting(Phase::DnsStarting, of_pods.unwrap_or(problem)),
                 },
             },
@@ -355,8 +365,7 @@ impl<'a> AddonWaiter<'a> {
         let unready = State::Running { ready: false };
         if let Some(pod) = pods.iter().find(|it| it.state == unready) {
             let mut lines =
-                workload::log_lines(&self.client, &pod.namespace, &pod.name, "coredns", false)
-                    .await;
+                log_lines(&self.client, &pod.namespace, &pod.name, "coredns", false).await;
             lines.push(format!(
                 "pod {} on {} runs but is not ready",
                 pod.name, pod.node
@@ -381,93 +390,4 @@ fn lost_names(nodes: &[Node]) -> Vec<&str> {
             .is_some_and(|it| it.status == "Unknown")
     };
     nodes.iter().filter(is_lost).map(Node::name).collect()
-}
-
-fn lacks_node(pod: &PodHealth) -> bool {
-    matches!(pod.state, State::Unschedulable(_))
-}
-
-fn no_node_takes_coredns(look: &Look) -> bool {
-    coredns_pods(&look.seen).is_some_and(|pods| pods.iter().all(lacks_node))
-        && !look.nodes_missing
-        && !look.nodes.is_empty()
-        && look.nodes.iter().all(excludes_coredns)
-}
-
-/// Whether the nodes take no ordinary pods until they are initialized, and each workload is ready or lacks only a node.
-fn waits_for_cloud(seen: &WorkloadStatus, nodes: &[Node]) -> bool {
-    nodes.iter().any(cloud::is_uninitialized)
-        && nodes
-            .iter()
-            .all(|node| cloud::is_uninitialized(node) || excludes_coredns(node))
-        && seen
-            .iter()
-            .all(|(_, rollout)| rollout.is_complete() || rollout.pods.iter().any(lacks_node))
-}
-
-/// `None` if the cluster has no CoreDNS.
-fn coredns_pods(seen: &WorkloadStatus) -> Option<&[PodHealth]> {
-    let (_, rollout) = seen.iter().find(|(it, _)| *it == Workload::coredns())?;
-    Some(&rollout.pods)
-}
-
-/// Whether CoreDNS runs, and neither a pod nor the network of a node is still being set up.
-fn dns_has_started(seen: &WorkloadStatus, nodes: &[Node]) -> bool {
-    let runs = |pod: &PodHealth| matches!(pod.state, State::Ready | State::Running { .. });
-    let mut pods = seen.iter().flat_map(|(_, rollout)| &rollout.pods);
-    coredns_pods(seen).is_none_or(|it| it.iter().any(runs))
-        && pods.all(|it| it.state != State::Creating)
-        && !nodes.chunks(1).any(lacks_network)
-}
-
-/// Whether a pod runs in the host's network, as every pod network and its operator do, and is not one of kubeadm's.
-fn is_addon_on_host(pod: &Pod) -> bool {
-    let owner = pod.owner_references().first();
-    pod.spec().host_network == Some(true)
-        && owner.is_none_or(|it| it.kind != "Node")
-        && pod.label("k8s-app") != Some("kube-proxy")
-}
-
-/// Returns the pod's DaemonSet if the pod mounts the host's CNI directories.
-fn network_plugin(pod: &Pod) -> Option<Workload> {
-    let mounts_cni = pod.host_paths().any(|it| it.contains("/cni"));
-    let owner = pod.owner_references().first()?;
-    (mounts_cni && owner.kind == "DaemonSet").then(|| Workload {
-        kind: Controller::DaemonSet,
-        namespace: pod.namespace_name().to_owned(),
-        name: owner.name.clone(),
-    })
-}
-
-/// Whether a node has a taint that keeps CoreDNS off it, and that does not go away by itself.
-pub fn excludes_coredns(node: &Node) -> bool {
-    let harmless = [
-        "node.kubernetes.io/not-ready",
-        "node.kubernetes.io/network-unavailable",
-        crate::kubeadm::control_plane_role::CONTROL_PLANE,
-        cloud::UNINITIALIZED,
-        "CriticalAddonsOnly",
-    ];
-    items(&node.spec().taints).iter().any(|taint| {
-        let key = taint.key.as_str();
-        taint.effect != "PreferNoSchedule"
-            && !harmless.contains(&key)
-            && !key.ends_with("agent-not-ready")
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::kubernetes::testing::object;
-    use serde_json::json;
-
-    #[test]
-    fn the_wait_for_a_cloud_controller_ends_with_the_first_initialized_node() {
-        let waiting =
-            || object::<Node>(json!({"spec": {"taints": [{"key": cloud::UNINITIALIZED}]}}));
-        assert!(!excludes_coredns(&waiting()));
-        assert!(waits_for_cloud(&Vec::new(), &[waiting(), waiting()]));
-        assert!(!waits_for_cloud(&Vec::new(), &[waiting(), Node::default()]));
-    }
 }

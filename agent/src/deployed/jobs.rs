@@ -7,11 +7,11 @@ use crate::activity::{self, Task};
 use crate::context::Context;
 use crate::host::logs::known_secrets;
 use crate::kubernetes::fields::describe_exit;
+use crate::kubernetes::health::causes::{log_lines, read_pods};
 use crate::kubernetes::health::pod::{
     FailureKind, PodHealth, State, current_exit, is_running, previous_exit,
 };
 use crate::kubernetes::health::quote_output;
-use crate::kubernetes::health::workload::{log_lines, read_pods};
 use crate::kubernetes::prelude::*;
 use jiff::Timestamp;
 use k8s_openapi::api::batch::v1 as batch;

@@ -1,8 +1,9 @@
 //! Follows workloads while they roll out, and decides when a failing pod will not recover by itself.
 
 use crate::kubernetes::health::blames_dependency;
+use crate::kubernetes::health::causes::{explain, last_lines};
 use crate::kubernetes::health::pod::{FailureKind, PodFailure, PodHealth, State};
-use crate::kubernetes::health::workload::{Rollout, Workload, explain, last_lines};
+use crate::kubernetes::health::workload::{Rollout, Workload};
 use crate::kubernetes::prelude::*;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;

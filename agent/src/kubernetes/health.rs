@@ -1,11 +1,13 @@
 //! The health of the pods that a cluster needs: DNS, kube-proxy, the controllers and the add-ons.
 //!
-//! - [`pod`]: the state of one pod (pure); [`workload`]: Deployments, DaemonSets and StatefulSets with their pods;
+//! - [`pod`]: the state of one pod; [`causes`]: why it does not run;
+//! - [`workload`]: Deployments, DaemonSets and StatefulSets with their pods;
 //! - [`addons`]: the record of what each add-on consists of;
 //! - [`dns`]: queries the cluster DNS; [`findings`]: turns these states into findings for reports and checks;
 //! - [`fragile`]: the workloads that would not survive the loss of a node; [`nodes`]: the nodes that cannot start pods.
 
 pub mod addons;
+pub mod causes;
 pub mod dns;
 pub mod findings;
 #[cfg(test)]

@@ -1,9 +1,10 @@
 //! The state of the cluster's components as findings. A fatal finding means that the component is down.
 
 use super::addons::recorded_addons;
+use super::causes::{explain, last_lines, read_pods};
 use super::dns::{self, Resolution};
 use super::pod::{PodHealth, State};
-use super::workload::{Controller, Rollout, Workload, explain, last_lines, read_pods};
+use super::workload::{Controller, Rollout, Workload};
 use crate::kubernetes::prelude::*;
 use crate::paths::Paths;
 use k8s_openapi::api::core::v1::{Node, Pod};

@@ -48,8 +48,7 @@ pub fn put_workload(api: &FakeApi, workload: &Workload, containers: &[Value]) {
         "metadata": {"name": name},
         "spec": {"replicas": all, "selector": {"matchLabels": {"app": name}}},
         "status": {
-            "replicas": all, "updatedReplicas": all, "availableReplicas": ready,
-            "desiredNumberScheduled": all, "updatedNumberScheduled": all, "numberAvailable": ready,
+            "replicas": all, "desiredNumberScheduled": all, "updatedReplicas": all, "availableReplicas": ready,
         },
     });
     api.put(&workload.path(), object);

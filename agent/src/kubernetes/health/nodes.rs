@@ -1,7 +1,7 @@
 //! Finds the nodes that cannot start pods, from the objects that exist. Each reading also returns how many objects it took.
 
+use super::causes::{explain, read_pods};
 use super::pod::FailureKind;
-use super::workload::{explain, read_pods};
 use crate::findings::fatal;
 use crate::kubernetes::objects::cloud;
 use crate::kubernetes::prelude::*;

@@ -1,27 +1,22 @@
 //! Deployments, DaemonSets and StatefulSets: how far they have rolled out, and why their pods do not run.
 
-use super::pod::{FailureKind, PodFailure, PodHealth, State, failure_in_events, recency};
+use super::causes::{events_of, explain, last_lines, read_pods};
+use super::pod::{PodHealth, State, recency};
 use super::quote_output;
 use crate::kubernetes::prelude::*;
-use jiff::Timestamp;
-use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, StatefulSet};
-use k8s_openapi::api::core::v1::{Event, Pod};
+use k8s_openapi::api::apps::v1::{
+    DaemonSet, Deployment, DeploymentCondition, StatefulSet, StatefulSetUpdateStrategy,
+};
+use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::Resource;
-use kube::api::{ApiResource, DynamicObject, LogParams, ObjectMeta};
+use kube::api::{ApiResource, DynamicObject};
 use kube::core::Selector;
-use quorate_proto::mask::{CUT, Secrets};
+use quorate_proto::mask::Secrets;
 use quorate_proto::v1::{Code, Problem};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::fmt;
-use std::time::Duration;
-
-/// Events are read for at most this many pods of a workload. The others usually fail for the same reason.
-const PODS_EXPLAINED: usize = 3;
-/// A log comes from the pod's kubelet, which may be unreachable.
-const LOG_TIMEOUT: Duration = Duration::from_secs(2);
-const LOG_BYTES: usize = 256 * 1024;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Controller {
@@ -51,6 +46,35 @@ impl fmt::Display for Workload {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:?} {}/{}", self.kind, self.namespace, self.name)
     }
+}
+
+/// A workload of any kind without its template, because each one is read every few seconds.
+type Object = Slim<DynamicObject, Spec, Status>;
+
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Spec {
+    replicas: Option<u64>,
+    paused: bool,
+    selector: LabelSelector,
+    /// That of a DaemonSet differs only in having no partition.
+    update_strategy: StatefulSetUpdateStrategy,
+}
+
+/// The aliases are a DaemonSet's names for the same counts.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Status {
+    observed_generation: i64,
+    conditions: Option<Vec<DeploymentCondition>>,
+    desired_number_scheduled: u64,
+    replicas: u64,
+    #[serde(alias = "numberAvailable")]
+    available_replicas: u64,
+    #[serde(alias = "updatedNumberScheduled")]
+    updated_replicas: u64,
+    current_revision: String,
+    update_revision: String,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -118,22 +142,10 @@ impl Workload {
 
     /// Reads the rollout status, without the pods. `None` if the workload does not exist.
     pub async fn rollout(&self, client: &Client) -> Result<Option<Rollout>, Problem> {
-        let (client, namespace, name) = (client.clone(), &self.namespace, &self.name);
-        let rollout = match self.kind {
-            Controller::Deployment => {
-                let api = Api::<Deployment>::namespaced(client, namespace);
-                api.find(name).await?.as_ref().map(Rollout::of_deployment)
-            }
-            Controller::DaemonSet => {
-                let api = Api::<DaemonSet>::namespaced(client, namespace);
-                api.find(name).await?.as_ref().map(Rollout::of_daemon_set)
-            }
-            Controller::StatefulSet => {
-                let api = Api::<StatefulSet>::namespaced(client, namespace);
-                api.find(name).await?.as_ref().map(Rollout::of_stateful_set)
-            }
-        };
-        rollout.transpose()
+        let api =
+            Api::<Object>::namespaced_with(client.clone(), &self.namespace, &self.kind.resource());
+        let object = api.find(&self.name).await?;
+        object.map(|it| Rollout::read(self.kind, it)).transpose()
     }
 
     /// Why the controller cannot create the pods that it lacks. Only a Deployment has that in its status.
@@ -173,84 +185,43 @@ impl Workload {
     }
 }
 
-/// A number of pods, which the API server omits when it is zero.
-fn count(field: impl Into<Option<i32>>) -> u64 {
-    field.into().unwrap_or(0).unsigned_abs().into()
-}
-
 impl Rollout {
-    fn of_deployment(object: &Deployment) -> Result<Self, Problem> {
-        let (spec, status) = (object.spec(), object.status());
-        let desired = count(spec.replicas.unwrap_or(1));
-        let newest = count(status.updated_replicas);
-        let mut conditions = items(&status.conditions).iter();
-        let failure = conditions.find(|it| it.type_ == "ReplicaFailure");
-        let counted = Rollout {
-            desired,
-            available: count(status.available_replicas),
-            updated: spec.paused == Some(true) || newest >= desired.max(count(status.replicas)),
-            newest,
-            message: failure
-                .and_then(|it| it.message.clone())
-                .unwrap_or_default(),
-            ..Rollout::default()
+    fn read(kind: Controller, object: Object) -> Result<Self, Problem> {
+        let Object {
+            metadata,
+            spec,
+            status,
+            ..
+        } = object;
+        let desired = match kind {
+            Controller::DaemonSet => status.desired_number_scheduled,
+            Controller::Deployment | Controller::StatefulSet => spec.replicas.unwrap_or(1),
         };
-        counted.of(&object.metadata, &spec.selector, status.observed_generation)
-    }
-
-    fn of_daemon_set(object: &DaemonSet) -> Result<Self, Problem> {
-        let (spec, status) = (object.spec(), object.status());
-        let strategy = spec.update_strategy.clone().unwrap_or_default();
-        let desired = count(status.desired_number_scheduled);
-        let newest = count(status.updated_number_scheduled);
-        let counted = Rollout {
+        let strategy = spec.update_strategy;
+        let held_back = strategy.rolling_update.and_then(|it| it.partition);
+        let held_back = u64::from(held_back.unwrap_or(0).unsigned_abs());
+        let manual = text(&strategy.type_) == "OnDelete" || spec.paused;
+        let newest = status.updated_replicas;
+        let old_pods_remain = kind == Controller::Deployment && status.replicas > newest;
+        let is_observed = status.observed_generation >= metadata.generation.unwrap_or(0);
+        let replaces_all = !manual && held_back == 0 && !status.update_revision.is_empty();
+        let failure = items(&status.conditions)
+            .iter()
+            .find(|it| it.type_ == "ReplicaFailure");
+        let selector = Selector::try_from(spec.selector);
+        let selector = selector.map_err(|it| Problem::new(Code::ClusterObject, it.to_string()))?;
+        Ok(Rollout {
             desired,
-            available: count(status.number_available),
-            updated: text(&strategy.type_) == "OnDelete" || newest >= desired,
-            newest,
-            ..Rollout::default()
-        };
-        counted.of(&object.metadata, &spec.selector, status.observed_generation)
-    }
-
-    fn of_stateful_set(object: &StatefulSet) -> Result<Self, Problem> {
-        let (spec, status) = (object.spec(), object.status());
-        let strategy = spec.update_strategy.clone().unwrap_or_default();
-        let is_manual = text(&strategy.type_) == "OnDelete";
-        let held_back = count(strategy.rolling_update.and_then(|it| it.partition));
-        let desired = count(spec.replicas.unwrap_or(1));
-        let newest = count(status.updated_replicas);
-        let revisions = [&status.current_revision, &status.update_revision].map(text);
-        let replaces_all = !is_manual && held_back == 0 && !revisions[1].is_empty();
-        let counted = Rollout {
-            desired,
-            available: count(status.available_replicas),
-            updated: is_manual || newest + held_back >= desired,
-            newest,
-            revisions: replaces_all.then(|| revisions.map(str::to_owned)),
-            ..Rollout::default()
-        };
-        counted.of(&object.metadata, &spec.selector, status.observed_generation)
-    }
-
-    /// Adds what all kinds have. A status says nothing of the newest template until the controller has observed that generation.
-    fn of(
-        mut self,
-        metadata: &ObjectMeta,
-        selector: &LabelSelector,
-        observed_generation: Option<i64>,
-    ) -> Result<Self, Problem> {
-        if observed_generation.unwrap_or(0) < metadata.generation.unwrap_or(0) {
-            self.updated = false;
-            self.newest = 0;
-            self.revisions = None;
-        }
-        let selector = Selector::try_from(selector.clone()).map_err(|error| {
-            Problem::new(Code::ClusterObject, error.to_string()).at(text(&metadata.name))
-        })?;
-        self.selector = selector.to_string();
-        self.uid = text(&metadata.uid).to_owned();
-        Ok(self)
+            available: status.available_replicas,
+            updated: is_observed && (manual || (newest + held_back >= desired && !old_pods_remain)),
+            newest: if is_observed { newest } else { 0 },
+            message: failure.map_or("", |it| text(&it.message)).to_owned(),
+            pods: Vec::new(),
+            revisions: (is_observed && replaces_all)
+                .then_some([status.current_revision, status.update_revision]),
+            uid: metadata.uid.unwrap_or_default(),
+            selector: selector.to_string(),
+        })
     }
 
     pub fn is_complete(&self) -> bool {
@@ -320,104 +291,6 @@ impl Rollout {
     }
 }
 
-async fn events_of(client: &Client, namespace: &str, uid: &str) -> Result<Vec<Event>, Problem> {
-    let of_object = everything().fields(&format!("involvedObject.uid={uid}"));
-    Api::<Event>::namespaced(client.clone(), namespace)
-        .list_all(&of_object)
-        .await
-}
-
-/// Reads pod objects, and looks up in their events why containers are not being created.
-pub async fn read_pods(client: &Client, objects: &[Pod]) -> Result<Vec<PodHealth>, Problem> {
-    let now = Timestamp::now();
-    let mut pods: Vec<PodHealth> = objects
-        .iter()
-        .filter_map(|it| PodHealth::read(it, now))
-        .collect();
-    let creating = pods.iter_mut().filter(|it| it.state == State::Creating);
-    for pod in creating.take(PODS_EXPLAINED) {
-        let events = events_of(client, &pod.namespace, &pod.uid).await?;
-        if let Some(failure) = failure_in_events(&events) {
-            pod.state = State::Failing(failure);
-        }
-    }
-    Ok(pods)
-}
-
-/// The last lines of a crashed container. Empty for other failures, and if the log cannot be read.
-pub async fn last_lines(client: &Client, pod: &PodHealth, failure: &PodFailure) -> Vec<String> {
-    let FailureKind::Crash {
-        container,
-        restarted,
-    } = &failure.kind
-    else {
-        return Vec::new();
-    };
-    log_lines(client, &pod.namespace, &pod.name, container, *restarted).await
-}
-
-/// The last lines of a container's current or previous run, with their secrets. Empty if the log cannot be read.
-pub async fn log_lines(
-    client: &Client,
-    namespace: &str,
-    pod: &str,
-    container: &str,
-    previous: bool,
-) -> Vec<String> {
-    let params = LogParams {
-        container: Some(container.to_owned()),
-        previous,
-        tail_lines: Some(100),
-        limit_bytes: Some(LOG_BYTES as i64),
-        ..LogParams::default()
-    };
-    let pods = Api::<Pod>::namespaced(client.clone(), namespace);
-    let mut text = match tokio::time::timeout(LOG_TIMEOUT, pods.logs(pod, &params)).await {
-        Ok(Ok(text)) => text,
-        // A container may print any bytes, and the limit may fall within a character.
-        Ok(Err(kube::Error::FromUtf8(error))) => {
-            String::from_utf8_lossy(error.as_bytes()).into_owned()
-        }
-        Ok(Err(_)) | Err(_) => return Vec::new(),
-    };
-    // The kubelet may have stopped within a secret, whose start is masked only before this mark.
-    if text.len() >= LOG_BYTES {
-        text.push_str(CUT);
-    }
-    let printable = |line: &str| line.replace(char::is_control, " ");
-    text.lines().map(printable).collect()
-}
-
-pub fn explain(
-    pod: &PodHealth,
-    failure: &PodFailure,
-    lines: &[String],
-    secrets: &Secrets,
-) -> Problem {
-    let name = format!("pod {}/{}", pod.namespace, pod.name);
-    let cannot_start = |what| (Code::PodCannotStart, what);
-    let (code, what) = match &failure.kind {
-        FailureKind::Crash { container, .. } => (
-            Code::CrashLoop,
-            format!("container {container} of {name} is in a crash loop"),
-        ),
-        FailureKind::Image => cannot_start(format!("the image of {name} cannot be pulled")),
-        FailureKind::Create => cannot_start(format!("a container of {name} cannot be created")),
-        FailureKind::Mount => cannot_start(format!("a volume of {name} cannot be mounted")),
-        FailureKind::Sandbox => cannot_start(format!("the sandbox of {name} cannot be created")),
-    };
-    let next = if failure.kind == FailureKind::Image {
-        "correct the image name, or add the image with `quorate artifacts add`, then apply the cluster file again"
-    } else {
-        "correct the cause, then apply the cluster file again"
-    };
-    let lines = [lines, std::slice::from_ref(&failure.message)].concat();
-    Problem::new(code, what)
-        .at(&pod.node)
-        .because(quote_output(&lines, secrets))
-        .next(next)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -425,12 +298,7 @@ mod tests {
     use serde_json::json;
 
     fn read(kind: Controller, json: Value) -> Rollout {
-        let rollout = match kind {
-            Controller::Deployment => Rollout::of_deployment(&object(json)),
-            Controller::DaemonSet => Rollout::of_daemon_set(&object(json)),
-            Controller::StatefulSet => Rollout::of_stateful_set(&object(json)),
-        };
-        rollout.unwrap()
+        Rollout::read(kind, object(json)).unwrap()
     }
 
     #[test]
@@ -458,7 +326,7 @@ mod tests {
                 true,
             ),
         ] {
-            let object = json!({"spec": spec, "status": status});
+            let object = json!({"metadata": {}, "spec": spec, "status": status});
             assert_eq!(
                 read(kind, object.clone()).is_complete(),
                 expected,
@@ -492,7 +360,10 @@ mod tests {
             {"key": "c", "operator": "DoesNotExist"},
         ]);
         let both = json!({"matchLabels": {"a": "1"}, "matchExpressions": expressions});
-        let rollout = read(Controller::Deployment, json!({"spec": {"selector": both}}));
+        let rollout = read(
+            Controller::Deployment,
+            json!({"metadata": {}, "spec": {"selector": both}}),
+        );
         assert_eq!(rollout.selector, "a=1,b in (x,y),!c");
     }
 
