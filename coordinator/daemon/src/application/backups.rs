@@ -71,7 +71,7 @@ impl Application {
         let cluster = state.cluster.as_ref()?;
         let settings = cluster.spec.backups.as_ref()?;
         let location = &settings.location;
-        let (status, diagnosis) = self.engine.assess(cluster).ok()?;
+        let (status, diagnosis) = self.engine.assess(&cluster.name).ok()?;
         let status = status.backups?;
         let of_claims = self
             .volumes(state)

@@ -25,7 +25,10 @@ impl Application {
     /// The cluster's status, in which the add-ons, the volumes' problems and the fragile workloads are only the application's. Of the
     /// volumes it has those that are full or missing, whose pods may be ready all the same.
     pub(super) fn own_status(&self, state: &State) -> ClusterStatus {
-        let assessed = state.cluster.as_ref().map(|it| self.engine.assess(it));
+        let assessed = state
+            .cluster
+            .as_ref()
+            .map(|it| self.engine.assess(&it.name));
         let Some(Ok((mut status, _))) = assessed else {
             return ClusterStatus::default();
         };

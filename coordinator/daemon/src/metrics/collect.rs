@@ -59,7 +59,7 @@ pub fn collect(parts: Option<&Components>) -> Result<Registry, Problem> {
     let [tolerances, healthy, causes] = [(); 3].map(|()| Family::<Labels, Gauge>::default());
     let [times, warnings] = [(); 2].map(|()| Family::<Labels, Gauge>::default());
     for cluster in parts.engine.shared.cached_clusters() {
-        let Ok((status, diagnosis)) = parts.engine.assess(&cluster.record) else {
+        let Ok((status, diagnosis)) = parts.engine.assess(&cluster.record.name) else {
             continue;
         };
         let labels = vec![("cluster", status.name.clone())];

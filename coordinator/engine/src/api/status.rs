@@ -23,7 +23,7 @@ use quorate_planner::model::{
 use quorate_planner::operations::renewal;
 use quorate_planner::safety::{self, quorum};
 use quorate_proto::v1::*;
-use quorate_state::{ClusterRecord, desired, disclosure, unknown_cluster};
+use quorate_state::{ClusterRecord, disclosure, unknown_cluster};
 use quorate_store::{Key, Kind, Prefix};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -80,8 +80,10 @@ impl Engine {
     }
 
     /// The status of one cluster as of now, and its diagnosis.
-    pub fn assess(&self, record: &ClusterRecord) -> Result<(ClusterStatus, Diagnosis), Problem> {
-        assess(&self.shared, record, &desired::desired_state(record))
+    pub fn assess(&self, cluster: &str) -> Result<(ClusterStatus, Diagnosis), Problem> {
+        let cached = self.shared.cached_cluster(cluster)?;
+        let cached = cached.ok_or_else(|| unknown_cluster(cluster))?;
+        assess(&self.shared, &cached.record, &cached.desired)
     }
 
     fn cached_or_build(&self, cluster: &str) -> Result<Option<Arc<CachedStatus>>, Problem> {

@@ -40,6 +40,7 @@ pub fn start(shared: &Arc<Shared>, record: &ClusterRecord, diagnose: Diagnose) {
     }
 }
 
+/// Each round forgets what no longer matters, notes whether the cluster has changed, and repeats the probes that are due.
 async fn follow(shared: Arc<Shared>, name: String, id: String, diagnose: Diagnose) {
     let [mut changed, mut nodes_probed, mut tried] = [Instant::now(); 3];
     let mut situation = None;
@@ -66,13 +67,8 @@ async fn follow(shared: Arc<Shared>, name: String, id: String, diagnose: Diagnos
             && is_due(tried, changed, TRIAL_PAUSE)
             && !is_trial_explained(&failed, &conditions);
         if with_trial || is_due(nodes_probed, changed, NODE_PAUSE) {
-            probes::run(
-                &shared,
-                record,
-                |it| failed.nodes.contains_key(it),
-                with_trial,
-            )
-            .await;
+            let has_failed = |node: &str| failed.nodes.contains_key(node);
+            probes::run(&shared, record, has_failed, with_trial).await;
             nodes_probed = Instant::now();
             tried = if with_trial { nodes_probed } else { tried };
         }

@@ -90,9 +90,7 @@ async fn a_single_point_of_failure_is_named_but_does_not_degrade() {
         (availability.tolerates, availability.other_machines),
         (0, 2)
     );
-    let (assessed, _) = engine
-        .assess(&engine.shared.clusters().unwrap()[0])
-        .unwrap();
+    let (assessed, _) = engine.assess(&reported.name).unwrap();
     assert_eq!(assessed.availability, plan.availability);
 }
 
