@@ -96,7 +96,7 @@ mod tests {
             (20, 5, 64, true),
             (1700, 1300, 2048, true),
             (1700, 1600, 2048, false),
-            // An older agent reports no quota.
+            // The quota is unknown.
             (600, 200, 0, false),
         ] {
             let view = EtcdView {

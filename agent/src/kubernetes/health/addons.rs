@@ -62,15 +62,8 @@ pub enum Attempt {
 
 /// Records in the cluster which workloads the add-ons have.
 pub async fn record_addons(client: &Client, addons: &[Addon]) -> Result<(), Problem> {
-    // Older agents read only the first key.
-    let workloads = Vec::from_iter(addons.iter().flat_map(|it| &it.workloads));
-    let data = [("workloads", json!(workloads)), ("addons", json!(addons))];
-    write(
-        client,
-        data.map(|(key, value)| (key.to_owned(), value.to_string()))
-            .into(),
-    )
-    .await
+    let data = Data::from([("addons".to_owned(), json!(addons).to_string())]);
+    write(client, data).await
 }
 
 /// Records that this control plane applies the add-ons from now on.
@@ -121,22 +114,21 @@ async fn write(client: &Client, data: Data) -> Result<(), Problem> {
     written.map(drop).ok_or_else(conflict)
 }
 
-/// `None` if no add-ons have been applied, or an older agent has applied them.
+/// `None` if no add-ons have been applied.
 pub async fn recorded_addons(client: &Client) -> Result<Option<Vec<Addon>>, Problem> {
     let data = read(client).await?;
-    let Some(workloads) = parse::<Vec<Workload>>(&data, "workloads")? else {
-        return Ok(None);
-    };
-    let addons = parse::<Vec<Addon>>(&data, "addons")?;
-    // An older agent has written the first key alone.
-    let addons = addons.filter(|it| it.iter().flat_map(|it| &it.workloads).eq(&workloads));
-    Ok(Some(addons.unwrap_or_else(|| {
+    if let Some(addons) = parse(&data, "addons")? {
+        return Ok(Some(addons));
+    }
+    // The first releases stored only the workloads.
+    let as_one_addon = |workloads| {
         vec![Addon {
             applied: true,
             workloads,
             ..Addon::default()
         }]
-    })))
+    };
+    Ok(parse(&data, "workloads")?.map(as_one_addon))
 }
 
 fn parse<T: DeserializeOwned>(data: &Data, key: &str) -> Result<Option<T>, Problem> {

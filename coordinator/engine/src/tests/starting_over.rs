@@ -1,7 +1,7 @@
 //! Correcting a cluster file before the bootstrap, and forgetting a cluster.
 
 use super::*;
-use quorate_proto::v1::{ApplyResponse, PowerRequest};
+use quorate_proto::v1::ApplyResponse;
 
 /// Applies a file whose preflight check fails on n2 three times.
 async fn failed_preflight() -> (Arc<World>, Arc<Engine>) {
@@ -82,13 +82,6 @@ async fn forgetting_without_a_reset_leaves_the_machines_running() {
     let (world, _, engine) = three_members().await;
     let denied = engine.set_power("operator/test", forgetting(false)).await;
     assert_code(denied, "denied-forget");
-    // An older coordinator ignores the field, and must not take the request for a stop.
-    let unread = PowerRequest {
-        forget: String::new(),
-        ..forgetting(false)
-    };
-    let refused = engine.set_power(WHO, unread).await;
-    assert_code(refused, "not-found-cluster");
     forgotten(&engine, false).await;
     assert_eq!(resets(&world), Vec::<String>::new());
     assert!(world.state().nodes["n1"].etcd.runs());

@@ -130,7 +130,7 @@ fn warnings(spec: &Spec, desired: &DesiredState, facts: &Facts) -> Vec<String> {
     warnings
 }
 
-/// For the JSON output and older clients. `availability` says more.
+/// For the JSON output. `availability` says more.
 fn zone_effects(desired: &DesiredState) -> Vec<ZoneEffect> {
     let voters = layout::voters(desired).count();
     let mut lost: BTreeMap<&str, usize> = BTreeMap::new();

@@ -38,7 +38,7 @@ async fn a_rotation_that_fails_after_a_drain_uncordons_the_node_and_drains_it_ag
     let stored = serde_json::to_value(cluster_record(&engine).keys.rotation).expect("JSON");
     assert!(
         stored["part"] == "Pods" && stored.get("drained").is_none(),
-        "0.3.0 stores the same"
+        "{stored}"
     );
     edit_node(&world, "n1", |node| node.refuses = None);
     rotate(&engine, Begin, &[]).await;
