@@ -128,7 +128,11 @@ mod tests {
             (404, Some(false)),
             (500, None),
         ] {
-            fake.reply(&nodes.path("w1"), status, "{}");
+            fake.reply(
+                &nodes.path("w1"),
+                status,
+                &json!({"code": status}).to_string(),
+            );
             assert_eq!(accepted(nodes.get("w1").await).ok(), expected, "{status}");
         }
     }

@@ -37,7 +37,7 @@ const NEW_NODE_SECONDS: i64 = 30;
 const DELETED: &str = "its trial pod was deleted, as by a drain";
 
 /// Selects the pods that take a place on their node.
-const TENANTS: &str = "status.phase!=Succeeded,status.phase!=Failed";
+pub const TENANTS: &str = "status.phase!=Succeeded,status.phase!=Failed";
 
 struct Trial<'a> {
     node: &'a str,

@@ -36,10 +36,12 @@ pub async fn a_repeated_trial_quotes_each_node_and_removes_only_its_own() {
         .iter()
         .map(|row| json!({"metadata": {"name": row.0}, "status": status}));
     api.put("/api/v1/nodes", json!({"items": Vec::from_iter(nodes)}));
-    for (at, node) in ["good", "full", "full"].iter().enumerate() {
-        let tenant = json!({"spec": {"nodeName": node, "priority": -1}});
-        api.put(&format!("/api/v1/namespaces/shop/pods/tenant-{at}"), tenant);
-    }
+    let tenants = ["good", "full", "full"]
+        .map(|node| json!({"metadata": {}, "spec": {"nodeName": node, "priority": -1}}));
+    api.put(
+        &format!("/api/v1/pods?fieldSelector={}", start::TENANTS),
+        json!({"items": tenants}),
+    );
     // A quota and a network policy leave only kube-system.
     api.put(
         "/api/v1/namespaces/default/resourcequotas",
