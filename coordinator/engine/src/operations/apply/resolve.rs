@@ -17,8 +17,8 @@ use quorate_spec::{Spec, addons, compare, defaults, export};
 use quorate_state::{ClusterRecord, desired, images, pending_settings, store_error, updates};
 use quorate_store::Key;
 use std::cell::LazyCell;
+use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, BTreeSet};
 
 /// A resolved cluster file, compared with the current desired state.
 pub struct Proposal {
@@ -46,138 +46,96 @@ impl Proposal {
         let Some(stored) = stored.filter(|_| !self.restores && self.refusals.is_empty()) else {
             return Ok(Deleted::default());
         };
-        // A comparison with a viewer's file would confirm a guess.
+        // A viewer's file is not compared, because the result would confirm a guess at the stored settings.
         let next = if viewers::is_viewer(admission.caller) {
             stored
         } else {
             &self.record
         };
         let mut deleted = Deleted::find(admission.shared, stored, &next.spec).await?;
-        // Under an earlier release, kube-proxy or CoreDNS may have been replaced without a word in the file.
+        // An apply puts back no object that was never seen, because the user may have replaced kube-proxy or CoreDNS without a word in the file.
         deleted.objects.retain(|object| !object.unseen);
         Ok(deleted)
     }
 }
 
+/// The inner error has the refusals of a file for which there is no plan to show.
 pub fn evaluate(
     admission: &Admission<'_>,
     request: &PlanRequest,
 ) -> Result<Result<Proposal, Vec<Problem>>, Problem> {
     let shared = admission.shared;
     let is_viewer = viewers::is_viewer(admission.caller);
-    let (examined, text) = match examine(shared, request, is_viewer)? {
+    let (mut file, text) = match examine(shared, request, is_viewer)? {
         Ok(examined) => examined,
         Err(problems) => return Ok(Err(problems)),
     };
-    let mut spec = examined.spec;
-    let mistakes = examined.mistakes;
-    let mut warnings = examined.warnings;
-    let documents_as_written = examined.documents_as_written;
-    let base = shared
-        .store
-        .entry::<ClusterRecord>(&Key::cluster(&spec.cluster.name));
-    let base = base.map_err(store_error)?;
-    let mut existing = base.as_ref().map(|entry| entry.value.clone());
-    let restores = restore::beginning(admission, request.restore.as_ref(), existing.as_ref())?;
-    let lost = existing.take_if(|_| restores.is_some());
-    let restored = restores.map(Restore::defaults);
-    let kept = restored.or(existing.as_ref().map(|old| old.spec.cluster.defaults()));
-    defaults::apply(&mut spec, kept.unwrap_or(defaults::OF_NEW_CLUSTERS));
-    let hidden = existing
-        .as_ref()
-        .filter(|_| is_viewer && request.cluster.is_empty());
-    if let Some(old) = hidden {
-        spec = viewers::comparable(spec, &old.spec);
-        warnings.push(viewers::NOT_COMPARED.to_owned());
+    let key = Key::cluster(&file.spec.cluster.name);
+    let base = shared.store.entry(&key).map_err(store_error)?;
+    let stored = base.as_ref().map(|entry| &entry.value);
+    let backup = restore::beginning(admission, request.restore.as_ref(), stored)?;
+    // A restore replaces the stored cluster, and any other apply changes it. Until it is formed, every field may change.
+    let existing = stored.filter(|_| backup.is_none());
+    let formed = existing.filter(|old| old.bootstrap_node.is_some());
+    let kept = existing.map(|old| old.spec.cluster.defaults());
+    let kept = kept.or(backup.map(Restore::defaults));
+    defaults::apply(&mut file.spec, kept.unwrap_or(defaults::OF_NEW_CLUSTERS));
+    let hides_settings = is_viewer && request.cluster.is_empty();
+    if let Some(old) = existing.filter(|_| hides_settings) {
+        file.spec = viewers::comparable(file.spec, &old.spec);
+        file.warnings.push(viewers::NOT_COMPARED.to_owned());
     }
-    // A running cluster stays manageable with the documents that an earlier release accepted for it.
-    let accepted = existing.as_ref().is_some_and(|old| {
-        let same = [&documents_as_written, &spec.cluster.kubeadm_documents];
-        old.bootstrap_node.is_some() && same.contains(&&old.spec.cluster.kubeadm_documents)
-    });
-    if !mistakes.is_empty() && (is_viewer || !accepted) {
-        return Ok(Err(mistakes));
+    // Mistakes in the documents that a cluster already runs with are only warnings, so that it stays manageable.
+    let documents = [
+        &file.documents_as_written,
+        &file.spec.cluster.kubeadm_documents,
+    ];
+    let is_in_use =
+        formed.is_some_and(|old| documents.contains(&&old.spec.cluster.kubeadm_documents));
+    if !file.mistakes.is_empty() && (is_viewer || !is_in_use) {
+        return Ok(Err(file.mistakes));
     }
-    let tolerated = mistakes.iter();
-    warnings.extend(tolerated.map(|it| format!("{} ({}); {}", it.what, it.r#where, it.next)));
-    if let Some(old) = &existing
+    if let Some(old) = existing
         && let Some(busy) = admission.conflict(old)
     {
-        let remaining = refusals_after_operation(old, &spec);
+        let remaining = refusals_after_operation(old, &file.spec);
         return Ok(Err([vec![busy], remaining].concat()));
     }
-    // Until the cluster is bootstrapped, every field may change.
-    let formed = existing.as_ref().filter(|old| old.bootstrap_node.is_some());
-    let mut refusals = formed
-        .map(|old| compare::refusals(&old.spec, &spec))
-        .unwrap_or_default();
-    let stored = formed.map(|old| &old.spec);
-    refusals.extend(dual_stack::complete(&mut spec, stored, |it| {
-        shared.agents.get(it)
-    }));
-    warnings.extend(dual_stack::warning(&spec));
-    warnings.extend(
-        stored
-            .into_iter()
-            .flat_map(|old| compare::new_provider_ids(old, &spec)),
-    );
-    if let Some(old) = stored {
-        spec.keep_traefik_of(old);
+    let mut warnings = std::mem::take(&mut file.warnings);
+    let tolerated = file.mistakes.iter();
+    warnings.extend(tolerated.map(|it| format!("{} ({}); {}", it.what, it.r#where, it.next)));
+    let mut refusals = complete(shared, formed, &mut file.spec, &mut warnings);
+    refusals.extend(ineligible_nodes(shared, admission.caller, &file.spec));
+    // An application gets no such warning, because its customer has no other machines.
+    if !request.attachments.contains_key(quorate_spec::APPLICATION) {
+        warnings.extend(coordinators_as_nodes(shared, &file.spec)?);
     }
-    let images = images::digest(&spec, &*shared.artifacts);
-    let unchanged = existing.as_ref().is_some_and(|old| {
-        let mut stored = old.spec.clone();
-        if stored.cluster.kubeadm_documents == documents_as_written {
-            stored.documents.own = spec.documents.own.clone();
-            stored.cluster.kubeadm_documents = stored.documents.render();
+
+    let images = images::digest(&file.spec, &*shared.artifacts);
+    let compared = existing.filter(|_| !hides_settings);
+    let unchanged = compared.is_some_and(|old| has_spec(old, &file) && old.images == images);
+    let spec = file.spec;
+    let mut record = match (backup, stored) {
+        (Some(backup), lost) => {
+            refusals.extend(restore::refusals(shared, backup, &spec, lost));
+            warnings.extend(restore::warnings(backup, &spec, lost));
+            restore::record(shared, backup, spec, lost)
         }
-        hidden.is_none() && stored == spec && old.images == images
-    });
-    let known_nodes: BTreeSet<String> = existing
-        .iter()
-        .flat_map(|old| old.spec.nodes.iter().map(|node| node.config.name.clone()))
-        .collect();
-    refusals.extend(ineligible_nodes(shared, admission.caller, &spec));
-    let holders = KeyHolders::load(&shared.store)?;
-    // Its customer has no other choice of machines.
-    let is_application = request.attachments.contains_key(quorate_spec::APPLICATION);
-    for name in spec.nodes.iter().map(|node| &node.config.name) {
-        if !is_application && shared.cluster_of(name).is_none() && holders.contains(name)? {
-            warnings.push(format!("{name} is a coordinator's machine: as a node, it lets operators and privileged pods read the key of the coordinator's CA"));
-        }
-    }
-    let switches = formed.is_some_and(|old| old.spec.cluster.node_local != spec.cluster.node_local);
-    let mut record = match (existing.clone(), restores) {
-        (_, Some(it)) => {
-            refusals.extend(restore::refusals(shared, it, &spec, lost.as_ref()));
-            warnings.extend(restore::warnings(it, &spec, lost.as_ref()));
-            restore::record(shared, it, spec, lost.as_ref())
-        }
-        (Some(old), None) => ClusterRecord {
-            addons_changed: (old.spec.manifests != spec.manifests)
-                .then_some(old.revision)
-                .or(old.addons_changed),
-            spec,
-            uploaded_documents: (old.uploaded_documents)
-                .or(Some(old.spec.cluster.kubeadm_documents)),
-            ..old
-        },
+        (None, Some(old)) => with_spec(old.clone(), spec),
         (None, None) => ClusterRecord::new(shared.new_id().to_string().to_ascii_lowercase(), spec),
     };
-    record.endpoint.switching_nodes |= switches;
     record.images = images;
-    if let Some(old) = existing.as_ref().filter(|_| !unchanged && hidden.is_none()) {
+    if let Some(old) = compared.filter(|_| !unchanged) {
         refusals.extend(adopted::change(old, &mut record, &mut warnings));
     }
+
     let mut seen = Observation::of(shared, &record)?;
-    refusals.extend(unreachable(&seen.facts, &record.spec, &known_nodes));
-    if let Some(old) = formed {
-        refusals.extend(virtual_ip_in_use(&seen.facts, &old.spec, &record.spec));
-    }
-    refusals.extend(entrances::refusals(existing.as_ref(), &record, seen.now));
-    warnings.extend(entrances::warnings(existing.as_ref(), &record));
+    refusals.extend(unreachable(&seen.facts, existing, &record.spec));
+    refusals.extend(virtual_ip_in_use(&seen.facts, formed, &record.spec));
+    refusals.extend(entrances::refusals(existing, &record, seen.now));
+    warnings.extend(entrances::warnings(existing, &record));
     refusals.extend(lacks_helm(shared, &record.spec).filter(|_| seen.desired.manifests.is_some()));
-    if let Some(old) = &existing {
+    if let Some(old) = existing {
         record.in_effect = pending_settings::after_apply(old, &record.spec, &seen.facts);
     }
     let mut changes = Vec::new();
@@ -185,29 +143,88 @@ pub fn evaluate(
         let begun = update::begin(admission, old, &mut record, &seen.facts, &mut warnings);
         refusals.extend(begun);
         refusals.extend(security::change(old, &record, &mut warnings));
-        seen.desired.update = updates::desired(&record);
-        // The nodes were prepared for the update that this one supersedes.
-        for node in seen.facts.nodes.values_mut() {
-            if let Observed::Known(markers) = &mut node.markers {
-                markers.update_prepared = false;
-            }
-        }
-        changes = changes::lines(old, &record, &seen.desired.update);
-        let work = &seen.desired.update;
-        let agents = shared.agents_of(&record);
+        supersede_update(&mut seen, &record);
+        let (work, agents) = (&seen.desired.update, shared.agents_of(&record));
+        changes = changes::lines(old, &record, work);
         changes.extend(adopted::removed_files(old, &record, work, &agents));
     }
     Ok(Ok(Proposal {
+        restores: backup.is_some(),
         text,
         changes,
         record,
         base,
         unchanged,
-        restores: restores.is_some(),
         observation: seen,
         refusals,
         warnings,
     }))
+}
+
+/// Whether the record has the file's desired state. Earlier releases stored the kubeadm documents as they were written.
+fn has_spec(old: &ClusterRecord, file: &Examined) -> bool {
+    let mut stored = old.spec.clone();
+    if stored.cluster.kubeadm_documents == file.documents_as_written {
+        stored.documents.own = file.spec.documents.own.clone();
+        stored.cluster.kubeadm_documents = stored.documents.render();
+    }
+    stored == file.spec
+}
+
+/// Adds to `spec` what the file leaves to the machines or to the formed cluster. Returns the refusals of fields that cannot change.
+fn complete(
+    shared: &Shared,
+    formed: Option<&ClusterRecord>,
+    spec: &mut Spec,
+    warnings: &mut Vec<String>,
+) -> Vec<Problem> {
+    let formed = formed.map(|old| &old.spec);
+    let mut refusals = formed.map_or_default(|old| compare::refusals(old, spec));
+    refusals.extend(dual_stack::complete(spec, formed, |it| {
+        shared.agents.get(it)
+    }));
+    warnings.extend(dual_stack::warning(spec));
+    if let Some(old) = formed {
+        warnings.extend(compare::new_provider_ids(old, spec));
+        spec.keep_traefik_of(old);
+    }
+    refusals
+}
+
+/// Warns of each new node that is a coordinator's machine.
+fn coordinators_as_nodes(shared: &Shared, spec: &Spec) -> Result<Vec<String>, Problem> {
+    let holders = KeyHolders::load(&shared.store)?;
+    let mut warnings = Vec::new();
+    for name in spec.nodes.iter().map(|node| &node.config.name) {
+        if shared.cluster_of(name).is_none() && holders.contains(name)? {
+            warnings.push(format!("{name} is a coordinator's machine: as a node, it lets operators and privileged pods read the key of the coordinator's CA"));
+        }
+    }
+    Ok(warnings)
+}
+
+fn with_spec(mut record: ClusterRecord, spec: Spec) -> ClusterRecord {
+    let old = std::mem::replace(&mut record.spec, spec);
+    let is_formed = record.bootstrap_node.is_some();
+    record.endpoint.switching_nodes |=
+        is_formed && old.cluster.node_local != record.spec.cluster.node_local;
+    if old.manifests != record.spec.manifests {
+        record.addons_changed = Some(record.revision);
+    }
+    record
+        .uploaded_documents
+        .get_or_insert(old.cluster.kubeadm_documents);
+    record
+}
+
+/// Shows the record's update in the observation. No node counts as prepared, because the markers belong to the earlier update.
+fn supersede_update(seen: &mut Observation, record: &ClusterRecord) {
+    seen.desired.update = updates::desired(record);
+    for node in seen.facts.nodes.values_mut() {
+        if let Observed::Known(markers) = &mut node.markers {
+            markers.update_prepared = false;
+        }
+    }
 }
 
 /// Resolves the request's file, or the file that results from its change of the version.
@@ -236,7 +253,7 @@ fn examine(
             entry.insert(content);
         }
     }
-    // Read only if a node has no address in the file.
+    // The stored addresses are read only if a node has none in the file.
     let stored = LazyCell::new(|| stored_addresses(shared, &request.file));
     let known = |name: &str| default_address(shared, &stored, name);
     let examined = resolve::examine(&request.file, &attachments, &known);
@@ -270,13 +287,14 @@ fn stored_addresses(shared: &Shared, file: &str) -> BTreeMap<String, String> {
 }
 
 /// Refuses new nodes that are not connected, because a voter that never starts lowers the failure tolerance.
-fn unreachable(facts: &Facts, spec: &Spec, known: &BTreeSet<String>) -> Vec<Problem> {
+fn unreachable(facts: &Facts, existing: Option<&ClusterRecord>, spec: &Spec) -> Vec<Problem> {
+    let is_known = |name| existing.is_some_and(|old| old.spec.node(name).is_some());
     let voters = spec.etcd_members().count();
     let mut problems = Vec::new();
     for node in &spec.nodes {
         let name = &node.config.name;
         let seen = facts.node(&NodeName(name.clone()));
-        if seen.connected || known.contains(name) {
+        if seen.connected || is_known(name) {
             continue;
         }
         let (cause, next) = match seen.enrolled {
@@ -302,7 +320,8 @@ fn unreachable(facts: &Facts, spec: &Spec, known: &BTreeSet<String>) -> Vec<Prob
 }
 
 /// Refuses to take away the virtual IP that is the endpoint, unless it is known that quorate has never brought it up.
-fn virtual_ip_in_use(facts: &Facts, old: &Spec, new: &Spec) -> Option<Problem> {
+fn virtual_ip_in_use(facts: &Facts, formed: Option<&ClusterRecord>, new: &Spec) -> Option<Problem> {
+    let old = &formed?.spec;
     let may_run = old.balancers().any(|node| {
         let balancer = facts
             .node(&NodeName(node.config.name.clone()))
@@ -313,7 +332,7 @@ fn virtual_ip_in_use(facts: &Facts, old: &Spec, new: &Spec) -> Option<Problem> {
     compare::virtual_ip(old, new).filter(|_| may_run)
 }
 
-/// Any control plane may have to install the charts.
+/// Refuses charts unless there is a Helm for every control plane, because any of them may have to install the charts.
 fn lacks_helm(shared: &Shared, spec: &Spec) -> Option<Problem> {
     let agents = spec
         .members()
@@ -349,7 +368,7 @@ pub fn refusals_after_operation(record: &ClusterRecord, file: &Spec) -> Vec<Prob
     match record.active.endpoint_rotation() {
         Some(rotation) => spec.cluster.endpoint = Some(desired::endpoint(&rotation.target)),
         None if record.active.renewal().is_some() => {}
-        // A node that is being removed is still in the record, so the comparison would be wrong.
+        // Other operations get no comparison, because a node that is being removed is still in the record.
         None => return Vec::new(),
     }
     compare::refusals(&spec, file)
