@@ -29,6 +29,23 @@ struct Choice<'a> {
     copy: Option<&'a Directory>,
 }
 
+impl Choice<'_> {
+    /// Whether no node has reported the directory that the claim is to get.
+    fn lacks_data(&self, cx: Inputs<'_>) -> bool {
+        matches!(&self.to, MoveTarget::Existing(place) if cx.facts.volumes.directory(place).is_none())
+    }
+
+    fn into_move(self) -> VolumeMove {
+        let Choice { claim, to, .. } = self;
+        let is_left = |from: &Place| claim.source == VolumeSource::Own && Some(from) != to.place();
+        VolumeMove {
+            claim: claim.uid.clone(),
+            from: claim.place().filter(is_left),
+            to,
+        }
+    }
+}
+
 pub async fn plan(
     admission: &Admission<'_>,
     request: &SwitchVolumesRequest,
@@ -41,7 +58,8 @@ pub async fn plan(
         ..PlanSwitchResponse::default()
     };
     let id = admission.shared.new_id().to_string();
-    match (admission.idle(&request.cluster)).and_then(|_| choose(&seen, &record, request, &id)) {
+    let idle = admission.idle(&request.cluster);
+    match idle.and_then(|_| choose(&seen, &record, request, &id)) {
         Err(refusal) => plan.refusals.push(refusal),
         Ok(choices) => {
             let users = seen.users(&record).unwrap_or_default();
@@ -59,35 +77,19 @@ pub async fn begin(
     let entry = admission.idle(&request.cluster)?;
     let record = &entry.value;
     let id = admission.shared.new_id().to_string();
-    // The report that shows an import may still be on its way.
-    let lacking = |seen: &Claims| {
-        let choices = choose(seen, record, request, &id).ok()?;
-        let is_absent = |to: &MoveTarget| matches!(to, MoveTarget::Existing(place) if seen.seen.facts.volumes.directory(place).is_none());
-        Some(
-            choices
-                .iter()
-                .find(|it| is_absent(&it.to))?
-                .claim
-                .name
-                .clone(),
-        )
+    // This waits for the data, because the report that shows an import may still be on its way.
+    let has_data = |seen: &Claims| {
+        let choices = choose(seen, record, request, &id).unwrap_or_default();
+        !choices.iter().any(|it| it.lacks_data(seen.inputs()))
     };
-    let seen = Claims::awaited(admission.shared, record, |seen| lacking(seen).is_none()).await?;
-    if let Some(claim) = lacking(&seen) {
-        return Err(refused(&claim, "no node has the imported data").next("run the command again"));
+    let seen = Claims::awaited(admission.shared, record, has_data).await?;
+    let choices = choose(&seen, record, request, &id)?;
+    if let Some(Choice { claim, .. }) = choices.iter().find(|it| it.lacks_data(seen.inputs())) {
+        let problem = refused(&claim.name, "no node has the imported data");
+        return Err(problem.next("run the command again"));
     }
-    let planned = |choice: Choice<'_>| VolumeMove {
-        claim: choice.claim.uid.clone(),
-        from: (choice.claim.place()).filter(|from| {
-            choice.claim.source == VolumeSource::Own && Some(from) != choice.to.place()
-        }),
-        to: choice.to,
-    };
     let switch = VolumeSwitch {
-        moves: choose(&seen, record, request, &id)?
-            .into_iter()
-            .map(planned)
-            .collect(),
+        moves: choices.into_iter().map(Choice::into_move).collect(),
         is_releasing: false,
     };
     let record = record.with(ActiveOperation::VolumeSwitch(switch));
@@ -100,7 +102,7 @@ fn refused(claim: &str, what: impl Into<String>) -> Problem {
     Problem::new(Code::RefusedVolume, what).at(claim)
 }
 
-/// `new_id` names the directories that the operation makes.
+/// Chooses the data for each claim of the request. `new_id` names the directories that the operation makes.
 fn choose<'a>(
     seen: &'a Claims,
     record: &ClusterRecord,
@@ -113,47 +115,45 @@ fn choose<'a>(
         .collect::<Result<_, _>>()?;
     named.sort_by_key(|claim| &claim.uid);
     named.dedup();
-    let new_place = |claim: &Claim, id: &str| {
+    // A directory that a node already has stays on that node.
+    let place = |claim: &Claim, id: &str| -> Result<Place, Problem> {
         let node = node_for(seen, record, claim, &named, &request.node)?;
         let new = (cx.desired.volumes).directory(claim, Some(id), DirectoryState::Staged, cx.now);
         let mut known = cx.facts.volumes.directories();
         let arrived = known.find(|(_, it)| it.path == new.path);
-        Ok::<_, Problem>(new.on(arrived.map_or(&node, |(node, _)| node)))
+        Ok(new.on(arrived.map_or(&node, |(node, _)| node)))
     };
-    let each = |target: &dyn Fn(&Claim) -> Result<MoveTarget, Problem>| {
-        let choice = |claim: &&'a Claim| {
-            Ok(Choice {
-                claim,
-                to: target(claim)?,
-                copy: None,
-            })
-        };
-        named
-            .iter()
-            .map(choice)
-            .collect::<Result<Vec<_>, Problem>>()
-    };
-    let choices = match &request.to {
-        Some(To::Copy(id)) => copies(cx, &named, id)?,
-        Some(To::Imported(id)) => each(&|claim| new_place(claim, id).map(MoveTarget::Existing))?,
-        Some(To::Empty(_)) => each(&|claim| {
-            ensure_missing(cx, claim)?;
-            match request.node.is_empty() && can_start_in_place(cx, claim) {
-                true => Ok(MoveTarget::AsItIs),
-                false => new_place(claim, new_id).map(MoveTarget::Empty),
+    let mut choices = Vec::new();
+    let copy = None;
+    match &request.to {
+        Some(To::Copy(id)) => choices = copies(cx, &named, id)?,
+        Some(To::Imported(id)) => {
+            for &claim in &named {
+                let to = MoveTarget::Existing(place(claim, id)?);
+                choices.push(Choice { claim, to, copy });
             }
-        })?,
-        None => Vec::new(),
-    };
+        }
+        Some(To::Empty(_)) => {
+            for &claim in &named {
+                ensure_missing(cx, claim)?;
+                let to = match request.node.is_empty() && can_start_in_place(cx, claim) {
+                    true => MoveTarget::AsItIs,
+                    false => MoveTarget::Empty(place(claim, new_id)?),
+                };
+                choices.push(Choice { claim, to, copy });
+            }
+        }
+        None => {}
+    }
     if choices.is_empty() {
         return Err(
             Problem::new(Code::MissingVolume, "the request names no claim")
                 .next("quorate volume list"),
         );
     }
-    choices
-        .iter()
-        .try_for_each(|choice| ensure_stoppable(cx, choice.claim))?;
+    for choice in &choices {
+        ensure_stoppable(cx, choice.claim)?;
+    }
     Ok(choices)
 }
 
@@ -177,7 +177,7 @@ fn can_start_in_place(cx: Inputs<'_>, claim: &Claim) -> bool {
     claim.awaits_restore() && claim.source == VolumeSource::Path && claim.place().is_none_or(exists)
 }
 
-/// A pod on a node that is cut off may still run, and would write to data that is then given up.
+/// Refuses a claim on a node that is cut off, because a pod may still run there and write to data that is then given up.
 fn ensure_stoppable(cx: Inputs<'_>, claim: &Claim) -> Result<(), Problem> {
     if [VolumeSource::Elsewhere, VolumeSource::Block].contains(&claim.source) {
         return Err(
@@ -205,7 +205,8 @@ fn ensure_stoppable(cx: Inputs<'_>, claim: &Claim) -> Result<(), Problem> {
     Err(refused(&claim.name, what).next(format!("if it will not come back: {command}")))
 }
 
-/// The claim's own node, or else the worker with the fewest other volumes, so that the replicas of a database stay apart.
+/// The `wanted` node, or else the claim's own or that of its pod. Failing those, it is the worker with the fewest volumes other than
+/// `together`, so that the replicas of a database stay apart.
 pub(super) fn node_for(
     seen: &Claims,
     record: &ClusterRecord,
@@ -214,44 +215,33 @@ pub(super) fn node_for(
     wanted: &str,
 ) -> Result<NodeName, Problem> {
     let cx = seen.inputs();
-    let volumes = &seen.seen.facts.volumes;
     let can_take = |node: &NodeName| cx.facts.node(node).connected;
-    let mut nodes = cx.desired.workload_nodes().map(|node| &node.name);
     if !wanted.is_empty() {
-        let node = nodes
-            .find(|node| node.0 == wanted)
-            .ok_or_else(|| not_a_node(wanted, &record.name))?;
-        let unfit = || {
-            refused(&claim.name, format!("the agent on {node} is not connected"))
-                .next("quorate node list")
-        };
-        return can_take(node).then(|| node.clone()).ok_or_else(unfit);
+        let node = NodeName(wanted.to_owned());
+        if !cx.desired.workload_nodes().any(|it| it.name == node) {
+            return Err(not_a_node(wanted, &record.name));
+        }
+        if !can_take(&node) {
+            let what = format!("the agent on {node} is not connected");
+            return Err(refused(&claim.name, what).next("quorate node list"));
+        }
+        return Ok(node);
     }
     let users = seen.users(record).unwrap_or_default().iter();
-    let of_pod = users
+    let of_pods = users
         .filter(|user| user.claim == claim.name)
         .map(|user| NodeName(user.node.clone()));
-    let own = claim.node.clone().into_iter().chain(of_pod).find(can_take);
-    let load = |node: &&NodeName| {
+    if let Some(own) = claim.node.clone().into_iter().chain(of_pods).find(can_take) {
+        return Ok(own);
+    }
+    let load = |node: &NodeName| {
         let others = bound(cx).filter(|it| it.is_on(node) && !together.contains(it));
-        (
-            others.count(),
-            Reverse(volumes.disks.get(*node).and_then(|disk| disk.room_bytes)),
-        )
+        let disk = cx.facts.volumes.disks.get(node);
+        (others.count(), Reverse(disk.and_then(|it| it.room_bytes)))
     };
-    let workers = cx
-        .desired
-        .nodes
-        .iter()
-        .filter(|node| node.worker)
-        .map(|node| &node.name);
-    own.or_else(|| {
-        workers
-            .filter(|node| can_take(node))
-            .min_by_key(load)
-            .cloned()
-    })
-    .ok_or_else(|| {
+    let workers = cx.desired.nodes.iter().filter(|node| node.worker);
+    let candidates = workers.map(|node| node.name.clone()).filter(can_take);
+    candidates.min_by_key(load).ok_or_else(|| {
         refused(&claim.name, "no worker can take the volume").next("name a node with --node")
     })
 }
@@ -262,57 +252,52 @@ fn copy_id(directory: &Directory) -> &str {
         .unwrap_or_default()
 }
 
-/// The copies with this ID, or with the newest. Without `named` claims, all that have one.
+/// Chooses the local copies with this ID, or with the newest if it is empty. Without `named` claims, it takes all that have one.
 fn copies<'a>(cx: Inputs<'a>, named: &[&'a Claim], id: &str) -> Result<Vec<Choice<'a>>, Problem> {
-    let volumes = &cx.facts.volumes;
-    let of_claim = |(node, copy): (&'a NodeName, &'a Directory)| {
-        let claim = bound(cx).find(|claim| claim.uid == copy.claim_uid)?;
-        let is_wanted =
-            copy.state == DirectoryState::Copy && (named.is_empty() || named.contains(&claim));
-        is_wanted.then(|| Choice {
-            claim,
-            to: MoveTarget::Existing(copy.on(node)),
-            copy: Some(copy),
-        })
+    let mut found = Vec::new();
+    for (node, copy) in cx.facts.volumes.directories() {
+        if copy.state == DirectoryState::Copy
+            && let Some(claim) = bound(cx).find(|claim| claim.uid == copy.claim_uid)
+            && (named.is_empty() || named.contains(&claim))
+        {
+            let (to, copy) = (MoveTarget::Existing(copy.on(node)), Some(copy));
+            found.push(Choice { claim, to, copy });
+        }
+    }
+    let id_of = |choice: &Choice<'a>| choice.copy.map_or("", copy_id);
+    let id = match id {
+        "" => found.iter().map(id_of).max().unwrap_or_default(),
+        given => given,
     };
-    let mut found = Vec::from_iter(volumes.directories().filter_map(of_claim));
-    let newest = found
-        .iter()
-        .filter_map(|choice| choice.copy)
-        .map(copy_id)
-        .max();
-    let id = if id.is_empty() {
-        newest.unwrap_or_default()
-    } else {
-        id
-    };
-    found.retain(|choice| {
-        choice
-            .copy
-            .is_some_and(|copy| copy_id(copy).eq_ignore_ascii_case(id))
-    });
-    let has_copy = |claim: &Claim| found.iter().any(|choice| choice.claim == claim);
+    found.retain(|choice| id_of(choice).eq_ignore_ascii_case(id));
     let absent = |at: &str| {
         Problem::new(Code::MissingVolume, "there is no such local copy")
             .at(at)
             .next("quorate volume list -o wide")
     };
+    let has_copy = |claim: &Claim| found.iter().any(|choice| choice.claim == claim);
     if let Some(claim) = named.iter().find(|claim| !has_copy(claim)) {
         return Err(absent(&claim.name));
     }
-    let holder = |claim| unseen_holder(cx, claim).or_else(|| unconfirmed_holder(cx, claim, id));
-    let unseen = neighbors(cx, &found).find_map(|claim| Some((claim, holder(claim)?)));
-    if let Some((claim, node)) = unseen.filter(|_| named.is_empty()) {
-        let what = format!(
-            "{node} may have its copy and has not reported, so it would keep newer data than the others"
-        );
-        return Err(refused(&claim.name, what)
-            .next("try again when the node is back, or return only the claims that you name: quorate volume revert CLAIM..."));
+    if found.is_empty() {
+        return Err(absent(id));
     }
-    match found.is_empty() {
-        true => Err(absent(id)),
-        false => Ok(found),
+    if named.is_empty() {
+        neighbors(cx, &found).try_for_each(|claim| ensure_no_copy(cx, claim, id))?;
     }
+    Ok(found)
+}
+
+/// Refuses to leave out a claim that may have a copy with this ID on a node that has not reported it.
+fn ensure_no_copy(cx: Inputs<'_>, claim: &Claim, id: &str) -> Result<(), Problem> {
+    let Some(node) = unseen_holder(cx, claim).or_else(|| unconfirmed_holder(cx, claim, id)) else {
+        return Ok(());
+    };
+    let what = format!(
+        "{node} may have its copy and has not reported, so it would keep newer data than the others"
+    );
+    Err(refused(&claim.name, what)
+        .next("try again when the node is back, or return only the claims that you name: quorate volume revert CLAIM..."))
 }
 
 /// A node that may have a copy of the claim, and whose disk is unknown. A volume that has got other data may have come from any node.
@@ -353,33 +338,28 @@ fn neighbors<'a>(cx: Inputs<'a>, choices: &[Choice<'a>]) -> impl Iterator<Item =
 }
 
 fn describe(choice: &Choice<'_>) -> SwitchedVolume {
-    let node = choice
-        .to
-        .place()
-        .map(|place| &place.node)
-        .or(choice.claim.node.as_ref());
+    let new_node = choice.to.place().map(|place| &place.node);
+    let node = new_node.or(choice.claim.node.as_ref());
     SwitchedVolume {
         claim: choice.claim.name.clone(),
         claim_uid: choice.claim.uid.0.clone(),
         node: node.cloned().unwrap_or_default().0,
-        copy: choice.copy.map(copy_id).unwrap_or_default().to_owned(),
+        copy: choice.copy.map_or("", copy_id).to_owned(),
     }
 }
 
 fn warnings(cx: Inputs<'_>, users: &[ClaimUser], choices: &[Choice<'_>]) -> Vec<String> {
-    let names =
-        |claims: &mut dyn Iterator<Item = &Claim>| Vec::from_iter(claims.map(|it| it.name.clone()));
     let mut warnings = Vec::new();
     if let Some(since) = choices.iter().filter_map(|it| Some(it.copy?.since)).min() {
-        let all = names(&mut choices.iter().map(|it| it.claim)).join(", ");
+        let all = Vec::from_iter(choices.iter().map(|it| it.claim.name.as_str())).join(", ");
         let since = rfc3339(i64::try_from(since.0).unwrap_or_default());
         warnings.push(format!(
             "everything that was written to {all} since {since} is lost"
         ));
-        let others = names(&mut neighbors(cx, choices));
-        warnings.extend(
-            (!others.is_empty()).then(|| format!("the data of {} stays as it is", named(&others))),
-        );
+        let others = Vec::from_iter(neighbors(cx, choices).map(|it| &it.name));
+        if !others.is_empty() {
+            warnings.push(format!("the data of {} stays as it is", named(&others)));
+        }
     }
     let unpaused = choices
         .iter()
@@ -403,8 +383,8 @@ fn warnings(cx: Inputs<'_>, users: &[ClaimUser], choices: &[Choice<'_>]) -> Vec<
         !user.node.is_empty() && choices.iter().any(|it| it.claim.name == user.claim)
     };
     let restarted = claims::workloads(users.iter().filter(is_running));
-    warnings.extend((!restarted.is_empty()).then(|| {
-        format!("the pods of {} that use this data are restarted, whatever their disruption budgets say", named(&restarted))
-    }));
+    if !restarted.is_empty() {
+        warnings.push(format!("the pods of {} that use this data are restarted, whatever their disruption budgets say", named(&restarted)));
+    }
     warnings
 }
