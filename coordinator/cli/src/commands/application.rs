@@ -1,33 +1,25 @@
 //! `quorate application`, which does what the application's pages in the console do.
 
+mod answers;
 mod data;
+mod follow;
 mod narration;
 
-use super::{Session, change, explain_version};
-use crate::args::{AnswerArgs, ApplicationCommand, DeployArgs, ProgressMode, WatchArgs};
-use crate::attachments::MAX_FILE_BYTES;
+use super::{Session, explain_version};
+use crate::args::{ApplicationCommand, DeployArgs, ProgressMode};
+use crate::confirm;
 use crate::connect::{Api, Client};
 use crate::exit::{self, Exit};
 use crate::failure::{Failure, Outcome};
 use crate::output::show;
 use crate::render::Show;
-use crate::render::application::{kept_data, ways_in};
-use crate::watch::{self, Watcher};
-use crate::{certificate_files, confirm, files};
-use narration::Narration;
+use crate::render::application::ways_in;
+pub use answers::Answers;
 use quorate_proto::v1::*;
-use quorate_spec::charts;
-use quorate_system::clock;
 use quorate_text::{clean, clean_lines};
-use serde_json::Value;
-use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
 
 pub const POLL: Duration = Duration::from_millis(500);
-/// An update restarts the coordinators.
-const MAX_SILENCE: Duration = Duration::from_secs(300);
 
 pub async fn run(session: &Session<'_>, command: ApplicationCommand) -> Outcome<Exit> {
     let mut application = Application::open(session).await?;
@@ -128,7 +120,7 @@ fn ensure_knows_https(version: &str) -> Outcome<()> {
     ))
 }
 
-/// A change deploys the whole draft, which may hold an update that has failed or was only uploaded.
+/// Refuses answers while an update to another version than `version` waits, because a change deploys the whole draft.
 pub fn check_no_other_update(status: &ApplicationStatus, version: &str) -> Outcome<()> {
     let staged = status.staged_version.as_str();
     if status.version.is_empty() || ["", version].contains(&staged) {
@@ -140,80 +132,6 @@ pub fn check_no_other_update(status: &ApplicationStatus, version: &str) -> Outco
     Err(Failure::refused(
         Problem::new(Code::RefusedInstaller, what).next(next),
     ))
-}
-
-/// What a customer would enter in the console.
-#[derive(Default)]
-pub struct Answers {
-    pub licence: Option<String>,
-    pub data_directory: Option<String>,
-    pub https: Option<HttpsAnswer>,
-    /// Each with its chart's name, which may be empty.
-    values: Vec<(String, Value)>,
-}
-
-impl Answers {
-    pub fn is_empty(&self) -> bool {
-        self.licence.is_none()
-            && self.data_directory.is_none()
-            && self.https.is_none()
-            && self.values.is_empty()
-    }
-
-    pub fn read(args: &AnswerArgs) -> Result<Self, Problem> {
-        let mut values = Vec::new();
-        for given in &args.values {
-            let (chart, path) = given
-                .split_once('=')
-                .filter(|_| !Path::new(given).exists())
-                .unwrap_or(("", given.as_str()));
-            // The parser's message could quote a password.
-            let invalid = |line: Option<String>| {
-                Problem::new(Code::FileSyntax, "the values are not a YAML map")
-                    .at(format!("{path}{}", line.unwrap_or_default()))
-                    .next("write each setting as NAME: VALUE")
-            };
-            let documents = charts::documents(&files::read_text(Path::new(path), MAX_FILE_BYTES)?);
-            let documents = documents.map_err(|error| {
-                invalid(error.location().map(|at| format!(", line {}", at.line())))
-            })?;
-            if !documents.iter().all(Value::is_object) {
-                return Err(invalid(None));
-            }
-            values.extend(
-                documents
-                    .into_iter()
-                    .map(|document| (chart.to_owned(), document)),
-            );
-        }
-        // To the coordinator, no text means no new licence.
-        let licence = args.licence.as_ref().map(|path| {
-            files::read_mail(path, MAX_FILE_BYTES).map(|text| text.trim().to_owned() + "\n")
-        });
-        Ok(Answers {
-            licence: licence.transpose()?,
-            data_directory: None,
-            https: Self::read_https(args)?,
-            values,
-        })
-    }
-
-    fn read_https(args: &AnswerArgs) -> Result<Option<HttpsAnswer>, Problem> {
-        let files = args
-            .certificate
-            .iter()
-            .map(|path| certificate_files::read(path));
-        let password = args.certificate_password_file.as_deref();
-        let password = password.map(certificate_files::password).transpose()?;
-        let answer = HttpsAnswer {
-            hostname: args.hostname.clone().unwrap_or_default(),
-            files: files.collect::<Result<_, _>>()?,
-            password: password.unwrap_or_default(),
-            issue: args.issue_certificate,
-            redirect: args.https_redirect,
-        };
-        Ok((answer != HttpsAnswer::default()).then_some(answer))
-    }
 }
 
 pub struct Application<'a> {
@@ -251,61 +169,6 @@ impl<'a> Application<'a> {
         .await
     }
 
-    async fn request(&self, answers: &Answers) -> Outcome<Option<ConfigureApplicationRequest>> {
-        if answers.is_empty() {
-            return Ok(None);
-        }
-        let mut settings = BTreeMap::<String, Value>::new();
-        let ApplicationStatus {
-            forms,
-            chart_names,
-            quorate_version,
-            ..
-        } = self.status().await?;
-        if answers.https.is_some() {
-            ensure_knows_https(&quorate_version)?;
-        }
-        let release_of = |title: &String| {
-            let mut names = chart_names.iter();
-            names.find_map(|(release, name)| (name == title).then_some(release))
-        };
-        let asking = Vec::from_iter(
-            forms
-                .iter()
-                .filter(|form| forms.len() == 1 || !form.schema.is_empty()),
-        );
-        for (chart, values) in &answers.values {
-            let chart = match (chart.as_str(), &asking[..]) {
-                ("", [only]) => &only.chart,
-                ("", _) if !forms.is_empty() => {
-                    let flags = Vec::from_iter(
-                        forms
-                            .iter()
-                            .map(|form| chart_names.get(&form.chart).unwrap_or(&form.chart))
-                            .map(|title| format!("--values {title}=FILE")),
-                    );
-                    return Err(Failure::usage(
-                        "the application has several charts",
-                        &flags.join(" or "),
-                    ));
-                }
-                _ => release_of(chart).unwrap_or(chart),
-            };
-            charts::merge(settings.entry(chart.clone()).or_default(), values);
-        }
-        let texts = settings
-            .into_iter()
-            .map(|(chart, values)| (chart, values.to_string()));
-        let request = ConfigureApplicationRequest {
-            settings: texts.collect(),
-            licence: answers.licence.clone().unwrap_or_default(),
-            data_directory: answers.data_directory.clone().unwrap_or_default(),
-            https: answers.https.clone(),
-            ..Default::default()
-        };
-        Ok(Some(request))
-    }
-
     /// A change that is running already, as after an interrupted command, is followed first.
     pub async fn apply(
         &self,
@@ -326,7 +189,7 @@ impl<'a> Application<'a> {
                 .await
                 .is_ok_and(|now| now.staged_version != self.before.staged_version)
         {
-            // Otherwise the next change would bring along a file that was only tried or declined.
+            // A file that was only tried or declined is discarded, or the next change would bring it along.
             let request = ConfigureApplicationRequest {
                 discard_file: true,
                 ..Default::default()
@@ -360,7 +223,13 @@ impl<'a> Application<'a> {
         args: &DeployArgs,
     ) -> Outcome<bool> {
         let streams = self.api.streams;
-        request.answers = self.request(answers).await?;
+        if !answers.is_empty() {
+            let status = self.status().await?;
+            if answers.https.is_some() {
+                ensure_knows_https(&status.quorate_version)?;
+            }
+            request.answers = Some(answers.request(&status)?);
+        }
         (request.dry_run, request.ignore_requirements) = (true, args.ignore_requirements);
         request.accept_no_copy = args.accept_no_copy;
         request.accept_no_backup = args.accept_no_backup;
@@ -389,91 +258,6 @@ impl<'a> Application<'a> {
         match exit::refused(&begun.refusals) {
             Some(exit) => Err(Failure::all(exit, begun.refusals)),
             None => Ok(!begun.nothing_to_do),
-        }
-    }
-
-    async fn follow_earlier_change(&self, answers: &Answers, args: &WatchArgs) -> Outcome<()> {
-        let streams = self.api.streams;
-        if answers.is_empty() {
-            return self.follow(args).await;
-        }
-        streams.alert(
-            "A change is already running, with the settings that it began with. Yours are applied once it has succeeded.\n\
-             To stop it instead: quorate application stop",
-        );
-        let followed = self.follow(args).await;
-        if followed.is_err() {
-            streams.alert(
-                "The settings of this command have not been applied. To apply them, run it again.",
-            );
-        }
-        followed
-    }
-
-    async fn follow(&self, args: &WatchArgs) -> Outcome<()> {
-        tokio::select! {
-            result = self.show_steps(args.progress) => return result,
-            () = watch::interrupt() => {}
-            () = sleep(args.timeout.unwrap_or(change::MAX_WAIT)) => {}
-        }
-        let what = "stopped watching; the change continues";
-        let next = "quorate application status";
-        Err(Failure::still_running(Code::WatchLost, what, next))
-    }
-
-    async fn show_steps(&self, progress: ProgressMode) -> Outcome<()> {
-        let streams = self.api.streams;
-        let shows_operations = progress == ProgressMode::Json || streams.verbose;
-        let mut narration = Narration::default();
-        let mut watched = BTreeSet::new();
-        let mut heard = Instant::now();
-        loop {
-            sleep(POLL).await;
-            let status = match self.status().await {
-                Err(_) if heard.elapsed() < MAX_SILENCE => continue,
-                status => status?,
-            };
-            for line in narration.lines(&status.steps, clock::unix_ms()) {
-                streams.note(clean(&line));
-            }
-            if !status.busy {
-                let Some(problem) = status.failure else {
-                    return Ok(());
-                };
-                streams.print_error(&problem.into());
-                let title = &status.title;
-                let version = &status.version;
-                if status.state.parse() == Ok(ApplicationState::Ready) {
-                    streams.alert(&clean(&format!("{title} {version} is running.")));
-                } else if !version.is_empty() {
-                    streams.alert(&clean(&format!(
-                        "{title} is not known to be ready: quorate application status"
-                    )));
-                }
-                if let Some(kept) = &status.kept_data {
-                    streams.alert(kept_data(kept).trim_end());
-                }
-                return Err(Failure::silent(Exit::Failure));
-            }
-            for step in status
-                .steps
-                .into_iter()
-                .filter(|step| step.state.parse() == Ok(StepState::Running))
-            {
-                if shows_operations
-                    && !step.operation.is_empty()
-                    && watched.insert(step.operation.clone())
-                {
-                    let args = WatchArgs {
-                        timeout: None,
-                        progress,
-                    };
-                    let watcher = Watcher::new(&self.api, &step.operation, args);
-                    // The status has the outcome, after a rollback if there is one.
-                    let _ = watcher.show_progress().await;
-                }
-            }
-            heard = Instant::now();
         }
     }
 }
