@@ -134,14 +134,11 @@ impl LostSite {
     }
 }
 
-pub fn ensure_not_installed(version: &str) -> Outcome<()> {
-    match version.is_empty() {
-        true => Ok(()),
-        false => Err(refused(
-            "the application is installed here already",
-            "run the file on a new machine; to put back only data, see: quorate volume restore --help",
-        )),
-    }
+pub fn already_installed() -> Failure {
+    refused(
+        "the application is installed here already",
+        "run the file on a new machine; to put back only data, see: quorate volume restore --help",
+    )
 }
 
 /// The connected machines, with the coordinator's first, once there are `count`.

@@ -3,7 +3,7 @@
 use super::firewall;
 use super::machine::{self, Machine};
 use super::restore::{self, LostSite};
-use crate::args::{CONFIG_DIR, RunArgs, VendorArgs};
+use crate::args::{CONFIG_DIR, DeployArgs, RunArgs, VendorArgs};
 use crate::bundle::LocalArtifact;
 use crate::commands::application::{Answers, Application, POLL, check_no_other_update};
 use crate::commands::{Session, console, list_nodes, local};
@@ -14,11 +14,12 @@ use crate::failure::{Failure, Outcome};
 use crate::render::Show;
 use crate::streams::Streams;
 use crate::{confirm, progress};
+use nix::fcntl::Flock;
 use quorate_installer::{Installer, licence};
 use quorate_proto::coordinators::PACKAGE;
 use quorate_proto::limits::{AGENT_PACKAGE, ARTIFACT_CHUNK_BYTES};
 use quorate_proto::v1::{
-    ApplicationStatus, Code, ConfigureApplicationRequest, CreateTokenRequest, FileChunk, Problem,
+    ApplicationRelease, ApplicationStatus, Code, CreateTokenRequest, FileChunk, Problem,
 };
 use quorate_system::files::problem;
 use quorate_text::clean;
@@ -28,13 +29,13 @@ use tokio::time::{Instant, sleep};
 use tokio_stream::StreamExt;
 use tokio_util::io::ReaderStream;
 
-/// Enough for 30 GB at 20 Mbit/s.
+/// This is enough for 30 GB at 20 Mbit/s.
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(4 * 3600);
-/// Outlasts the wait for dpkg's lock.
+/// The join token outlasts the wait for dpkg's lock.
 const TOKEN_SECONDS: u32 = 600;
-/// Outlasts an agent's longest pause between two attempts to connect.
+/// This outlasts an agent's longest pause between two attempts to connect.
 const AGENTS_RETURN_WITHIN: Duration = Duration::from_secs(45);
-/// A bare machine cannot know whether the application is installed on another.
+/// This warning is shown on a bare machine, which cannot know whether the application is installed on another.
 const NEW_INSTALLATION: &str = "This file starts a new installation. To add this machine to an existing one, use its console instead.\nFor a link to it, run this on its first machine: sudo quorate console";
 
 fn open(
@@ -62,9 +63,10 @@ pub fn verify(streams: &Streams, path: &Path, expected: &VendorArgs) -> Outcome<
     Ok(verified)
 }
 
+/// Checks the file and the answers, prepares this machine, and then updates, restores or installs the application.
 pub async fn run(session: &Session<'_>, mut args: RunArgs) -> Outcome<Exit> {
     let streams = session.streams;
-    // A context that merely lies in the home directory may be that of any other coordinator.
+    // The context in the home directory is ignored, because it may be that of any other coordinator.
     let paths = &ContextPaths {
         config_home: None,
         ..session.paths.clone()
@@ -84,7 +86,7 @@ pub async fn run(session: &Session<'_>, mut args: RunArgs) -> Outcome<Exit> {
         crate::certificate_files::check(https)?;
     }
     let lost = LostSite::read(streams, args.restore, args.deploy.yes, &release).await?;
-    let digest = quorate_installer::release_digest(&release);
+
     let artifacts = release.artifacts.clone();
     let locate = |(artifact, offset)| LocalArtifact {
         artifact,
@@ -120,76 +122,124 @@ pub async fn run(session: &Session<'_>, mut args: RunArgs) -> Outcome<Exit> {
         local::mend(streams, Path::new(CONFIG_DIR))?;
         machine::start(PACKAGE)?;
     }
+
     let application = Application::open(session).await?;
-    let is_first = application.before.version.is_empty();
-    if lost.is_some() {
-        restore::ensure_not_installed(&application.before.version)?;
-    }
-    if !is_first {
-        // A coordinator of 0.4.0 does not know the field.
-        quorate_installer::check_updates(&release, &application.before.version)
-            .map_err(Failure::classified)?;
-    }
-    if is_first && args.deploy.dry_run && application.before.staged_version != release.version {
-        streams.print("The coordinator would get the application and its artifacts.\n")?;
-        return Ok(Exit::Ok);
-    }
-    let before = &application.before;
-    if args.deploy.dry_run
-        && before.has_draft
-        && ![&before.version, &before.staged_version].contains(&&release.version)
-    {
-        let problem = Problem::new(
-            Code::RefusedInstaller,
-            "a dry run would alter the change that waits in the console",
-        );
-        return Err(Failure::refused(
-            problem.next("drop that first: quorate application apply --discard"),
-        ));
-    }
-    let status = match before.held_release == digest {
-        true => before.clone(),
-        false => stage(&application.api, &args.file).await?,
+    let is_installed = !application.before.version.is_empty();
+    args.deploy.yes |= !is_installed && !args.answers.values.is_empty();
+    let run = Run {
+        session,
+        application,
+        file: &args.file,
+        release,
+        answers,
+        args: args.deploy,
+        lock,
     };
-    if is_local && is_first && !args.deploy.dry_run {
-        enroll(&application, &machine, args.name).await?;
+    match (is_installed, lost) {
+        (true, Some(_)) => Err(restore::already_installed()),
+        (true, None) => run.update(was_stopped).await,
+        (false, lost) => {
+            run.install(is_local.then_some(&machine), args.name, lost)
+                .await
+        }
     }
-    if was_stopped && !is_first {
-        await_agents(&application.api).await?;
-    }
-    drop(lock);
-    if let Some(lost) = lost {
-        return lost.restore(&application, &args.deploy).await;
+}
+
+/// A verified file, and the coordinator that is to get it.
+struct Run<'a> {
+    session: &'a Session<'a>,
+    application: Application<'a>,
+    file: &'a Path,
+    release: ApplicationRelease,
+    answers: Answers,
+    args: DeployArgs,
+    /// Keeps other installers off this machine until it is prepared.
+    lock: Option<Flock<std::fs::File>>,
+}
+
+impl Run<'_> {
+    /// Enrolls `machine` as `name`. Then it restores the `lost` site, installs, or leaves the answers for the console.
+    async fn install(
+        self,
+        machine: Option<&Machine<'_>>,
+        name: Option<String>,
+        lost: Option<LostSite>,
+    ) -> Outcome<Exit> {
+        let (application, args, streams) = (&self.application, &self.args, self.session.streams);
+        if args.dry_run && application.before.staged_version != self.release.version {
+            streams.print("The coordinator would get the application and its artifacts.\n")?;
+            return Ok(Exit::Ok);
+        }
+        self.stage().await?;
+        if let Some(machine) = machine.filter(|_| !args.dry_run) {
+            enroll(application, machine, name).await?;
+        }
+        drop(self.lock);
+        if let Some(lost) = lost {
+            return lost.restore(application, args).await;
+        }
+        let answers = self.answers;
+        if args.yes || args.dry_run {
+            return application.apply(&answers, Default::default(), args).await;
+        }
+        if !answers.is_empty() {
+            let request = answers.request(&application.before)?;
+            application.edit(request).await?;
+        }
+        streams.note(
+            "\nContinue the installation in your browser. For a new link, run: quorate console",
+        );
+        console::run(self.session, false).await
     }
 
-    args.deploy.yes |= is_first && !args.answers.values.is_empty();
-    let is_staged = status.staged_version == release.version;
-    let another_waits = match check_no_other_update(&status, &release.version) {
-        Err(refusal) if !answers.is_empty() => return Err(refusal),
-        checked => checked.is_err(),
-    };
-    let is_update = !is_first && (is_staged || !answers.is_empty());
-    if !another_waits && (args.deploy.yes || args.deploy.dry_run || is_update) {
-        return application
-            .apply(&answers, Default::default(), &args.deploy)
-            .await;
+    /// Applies the file and the answers. If they bring nothing new, or another update waits, it only shows the status.
+    async fn update(self, was_stopped: bool) -> Outcome<Exit> {
+        let (application, args, streams) = (&self.application, &self.args, self.session.streams);
+        let (before, version, answers) =
+            (&application.before, &self.release.version, &self.answers);
+        quorate_installer::check_updates(&self.release, &before.version)
+            .map_err(Failure::classified)?;
+        let is_known = [&before.version, &before.staged_version].contains(&version);
+        if args.dry_run && before.has_draft && !is_known {
+            let what = "a dry run would alter the change that waits in the console";
+            let problem = Problem::new(Code::RefusedInstaller, what);
+            let next = "drop that first: quorate application apply --discard";
+            return Err(Failure::refused(problem.next(next)));
+        }
+        let status = self.stage().await?;
+        if was_stopped {
+            await_agents(&application.api).await?;
+        }
+        drop(self.lock);
+        let has_news = status.staged_version == *version || !answers.is_empty();
+        match check_no_other_update(&status, version) {
+            Ok(()) if has_news || args.yes || args.dry_run => {
+                return application.apply(answers, Default::default(), args).await;
+            }
+            Err(refusal) if !answers.is_empty() => return Err(refusal),
+            Ok(()) | Err(_) => streams.note(status.table(&streams.err_style())),
+        }
+        console::run(self.session, false).await
     }
-    if answers.licence.is_some() || answers.data_directory.is_some() || answers.https.is_some() {
-        application
-            .edit(ConfigureApplicationRequest {
-                licence: answers.licence.unwrap_or_default(),
-                data_directory: answers.data_directory.unwrap_or_default(),
-                https: answers.https,
-                ..Default::default()
-            })
-            .await?;
+
+    /// Copies the file to a coordinator that lacks it. A read error cuts the stream short, so that the coordinator refuses it.
+    async fn stage(&self) -> Outcome<ApplicationStatus> {
+        let Application { api, before } = &self.application;
+        if before.held_release == quorate_installer::release_digest(&self.release) {
+            return Ok(before.clone());
+        }
+        api.streams.note("Copying the file to the coordinator.");
+        let (file, bar) = open(api.streams, "copying", self.file)?;
+        let chunks =
+            ReaderStream::with_capacity(tokio::fs::File::from_std(file), ARTIFACT_CHUNK_BYTES)
+                .map_while(move |chunk| {
+                    let data = Vec::from(chunk.ok()?);
+                    bar.inc(data.len() as u64);
+                    Some(FileChunk { data })
+                });
+        api.within(UPLOAD_TIMEOUT, Client::stage_application, chunks)
+            .await
     }
-    streams.note(match is_first {
-        true => "\nContinue the installation in your browser. For a new link, run: quorate console"
-            .to_owned(),
-        false => status.table(&streams.err_style()),
-    });
-    console::run(session, false).await
 }
 
 /// Gives the agents the time to find a coordinator that has just started. The plan names those that stay away.
@@ -206,20 +256,6 @@ async fn await_agents(api: &Api<'_>) -> Outcome<()> {
         }
         sleep(POLL).await;
     }
-}
-
-/// A read error cuts the stream short, so that the coordinator refuses it.
-async fn stage(api: &Api<'_>, path: &Path) -> Outcome<ApplicationStatus> {
-    api.streams.note("Copying the file to the coordinator.");
-    let (file, bar) = open(api.streams, "copying", path)?;
-    let chunks = ReaderStream::with_capacity(tokio::fs::File::from_std(file), ARTIFACT_CHUNK_BYTES)
-        .map_while(move |chunk| {
-            let data = Vec::from(chunk.ok()?);
-            bar.inc(data.len() as u64);
-            Some(FileChunk { data })
-        });
-    api.within(UPLOAD_TIMEOUT, Client::stage_application, chunks)
-        .await
 }
 
 async fn enroll(
