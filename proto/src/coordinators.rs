@@ -33,14 +33,9 @@ pub fn agent_status(node: &str) -> String {
     }
 }
 
-/// Ends the version of an agent's package that was made to depend on the coordinator's, so that a leader of release 0.3.0 installs both.
-pub const BRIDGE: &str = "+bridge";
-
 /// Whether an upgrade of quorate to `version` replaces this version of a package. An unknown one is empty.
 pub fn is_older(installed: &str, version: &str) -> bool {
-    installed.is_empty()
-        || installed.strip_suffix(BRIDGE) == Some(version)
-        || crate::debian::version::compare(installed, version).is_lt()
+    installed.is_empty() || crate::debian::version::compare(installed, version).is_lt()
 }
 
 #[cfg(test)]

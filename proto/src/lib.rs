@@ -9,6 +9,7 @@
 //!   [`problem`]: user-facing errors; [`redacted`]: `Debug` output without secrets; [`token`]: the join token;
 //!   [`withheld`]: the parts of an order that are sent beside it; [`volumes`]: the names of the storage class and its directories;
 //!   [`entrances`]: the names that Services and charts use for the load balancers and the certificate; [`yaml`]: the parser of YAML.
+//! - [`frozen`]: the part of the protocol that programs of different versions share.
 //! - [`environment`]: the umask of both programs, and the `PATH`, locale and proxy of all that they start.
 //! - [`releases`]: what quorate knows about the releases of Kubernetes, etcd and containerd.
 
@@ -41,6 +42,7 @@ pub mod debian;
 pub mod entrances;
 pub mod environment;
 pub mod failover;
+pub mod frozen;
 #[cfg(test)]
 mod fuzz;
 pub mod helm;

@@ -1,14 +1,8 @@
 //! Limits and intervals of the wire protocol, shared by both sides.
 
-/// The agent's protocol level. It increases with each order or condition that an older agent would reject or ignore. The coordinator then
-/// waits and names the nodes to upgrade. 1: etcd leadership transfer, removal of members that never started. 2: drills. 3: importing images
-/// on an installed node, updates of kubeadm's ConfigMaps, cancellation of orders. 4: virtual IPs, the node-local proxy, the placement of
-/// cluster DNS, external etcd. 5: updates and reboots of running nodes. 6: proxies, registries, charts, add-ons in stages.
-/// 7: adoption, support bundles. 8: withheld parts of orders, dual stack, probes of the pod network, updates of etcd's image alone.
-/// 9: repairs, patches of the operating system, restores from backups, standby coordinators. 10: the security section, key rotation.
-/// 11: the state and the upkeep of Ceph, volume drills. 12: fencing of single pods, withdrawal of traffic, restarts of pods by a drain.
-/// 13: LoadBalancer Services, the HTTPS certificate, visits of the entrances.
-pub const PROTOCOL: u32 = 13;
+/// The number of the protocol between coordinator and agent. Raise it in a release that changes an order, a result or a report. An agent
+/// with another number gets only what is [frozen](crate::frozen).
+pub const PROTOCOL: u32 = 14;
 
 /// How many of the pods that a node has frozen are named in its report.
 pub const FENCED_PODS_NAMED: usize = 5;

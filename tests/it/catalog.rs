@@ -37,8 +37,6 @@ pub fn tests() -> Vec<Test> {
         Ci,        2, 1, etcd::portability::a_program_that_needs_a_newer_glibc_is_refused;
         Full,      2, 1, etcd::portability::debian_13_builds_for_older_releases_with_the_sysroot;
         Ci,        2, 1, etcd::release::apt_installs_and_upgrades_a_release;
-        Released,  2, 1, etcd::released::etcd_goes_on_when_the_agents_are_upgraded_first;
-        Released,  2, 1, etcd::released::etcd_goes_on_when_the_coordinator_is_upgraded_first;
         Full,      2, 1, etcd::virtual_ip::a_virtual_ip_has_one_holder_or_the_cause_is_named;
         Full,      1, 1, etcd_under_load::apt_source::an_expired_key_is_renewed_from_a_later_release;
         Ci,        1, 1, smoke::commands_and_files_of_a_host;
@@ -95,6 +93,7 @@ pub fn tests() -> Vec<Test> {
         Ci,       10, 3, three_control_planes::quick_start::the_quick_start_word_for_word;
         Full,      4, 3, three_control_planes::registry::images_are_pushed_and_always_pulled;
         Released, 11, 3, three_control_planes::released::one_command_upgrades_quorate;
+        Full,      7, 3, three_control_planes::released::an_upgrade_stops_at_a_broken_package;
         Full,      8, 3, three_control_planes::removal::control_planes_and_workers_are_removed_and_replaced;
         Full,     20, 3, three_control_planes::repair::members::etcd_is_kept_well;
         Full,     20, 3, three_control_planes::repair::nodes::nodes_are_kept_well;

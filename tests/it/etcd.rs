@@ -10,5 +10,4 @@ pub mod joins;
 pub mod other_versions;
 pub mod portability;
 pub mod release;
-pub mod released;
 pub mod virtual_ip;

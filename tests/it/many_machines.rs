@@ -202,8 +202,9 @@ fn all_agents_are_upgraded(machines: &Machines) -> Result<()> {
     let upgraded = members_with_agent(fleet, "9.0.0")?;
     ensure!(upgraded == members(), "some agents were left out");
     for name in upgraded {
-        let program = ["sh", "-c", "readlink /proc/$(pidof -s quorate-agent)/exe"];
-        let program = fleet.node(name)?.ok(program)?;
+        let program =
+            "readlink /proc/$(systemctl show --value --property=MainPID quorate-agent)/exe";
+        let program = fleet.node(name)?.ok(["sh", "-c", program])?;
         ensure!(!program.contains("deleted"), "{name} runs the old agent");
     }
     Ok(())

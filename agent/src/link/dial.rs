@@ -128,6 +128,8 @@ pub async fn connect(endpoint: &str, config: ClientConfig) -> Result<Channel, Li
     });
     // With https:// tonic would insist on a TLS configuration of its own.
     let http2 = Endpoint::from_static("http://quorate")
+        .user_agent(quorate_proto::frozen::USER_AGENT)
+        .map_err(|error| LinkFailure::from_transport(endpoint, &error))?
         .http2_keep_alive_interval(Duration::from_secs(KEEPALIVE_INTERVAL_SECONDS))
         .keep_alive_timeout(Duration::from_secs(KEEPALIVE_TIMEOUT_SECONDS))
         // With the default of 16 KiB, each chunk of an artifact would take 17 frames.

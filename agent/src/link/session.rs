@@ -10,8 +10,8 @@ use quorate_proto::limits::{HEARTBEAT_SECONDS, IDLE_REPORT_MS};
 use quorate_proto::v1::agent_message::Message as FromAgent;
 use quorate_proto::v1::coordinator_message::Message as ToAgent;
 use quorate_proto::v1::{
-    AgentMessage, Code, CoordinatorMessage, Features, Goodbye, Heartbeat, NodeReport, Pace,
-    Problem, Pulse, Welcome,
+    AgentMessage, Code, CoordinatorMessage, Goodbye, Heartbeat, NodeReport, Pace, Problem, Pulse,
+    Welcome,
 };
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -123,15 +123,12 @@ pub(super) async fn run<H: Handler>(
         HEARTBEAT_SECONDS,
         HEARTBEAT_RANGE,
     );
-    let certificates = SentCertificates::new(&welcome);
     let (_, welcome) = welcomed.insert((Instant::now(), welcome));
     let mut session = Session {
         link,
         sender,
         incoming,
-        ready: VecDeque::from([FromAgent::Features(Features {
-            logs: link.logs.is_some(),
-        })]),
+        ready: VecDeque::new(),
         heartbeat: ticker(Duration::from_secs(u64::from(heartbeat))),
         report: ticker(Duration::from_millis(u64::from(IDLE_REPORT_MS))),
         welcomed_ms: heartbeat.saturating_mul(1_000),
@@ -146,7 +143,7 @@ pub(super) async fn run<H: Handler>(
         heartbeats: 0,
         pending_heartbeats: VecDeque::new(),
         reports: 0,
-        certificates,
+        certificates: SentCertificates::default(),
         welcome,
         pulse_due: None,
     };

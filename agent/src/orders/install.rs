@@ -23,8 +23,6 @@ use downloads::Downloads;
 use packages::installed::Installed;
 use packages::origin::Available;
 use packages::required;
-use quorate_proto::coordinators::BRIDGE;
-use quorate_proto::limits::AGENT_PACKAGE;
 use quorate_proto::v1::{
     ArtifactRef, ClusterConfig, Code, ContainerdConfig, Distribution, Install, NetworkAccess,
     Problem,
@@ -186,14 +184,7 @@ impl<'a> Inventory<'a> {
                 "the order lacks the settings of the proxy and the registries",
             ));
         }
-        let mut installed = Installed::read().await?;
-        // The released package replaces the bridge that was made of it, whose version is higher.
-        let bridged = installed
-            .version(AGENT_PACKAGE)
-            .and_then(|version| version.strip_suffix(BRIDGE));
-        if let Some(lower) = bridged.map(|version| format!("{version}~")) {
-            installed.add(AGENT_PACKAGE, &lower, installed.held(AGENT_PACKAGE));
-        }
+        let installed = Installed::read().await?;
         let containers = action.containerd.is_some();
         let offer = Available::new(&installed, &action.artifacts, action.apt.is_some());
         let names = required::names(&action.packages, containers, cluster, &offer).await;

@@ -41,6 +41,7 @@ use super::failure::{Failure, Outcome};
 use super::files::PrivateFile;
 use super::paging;
 use super::streams::Streams;
+use quorate_proto::frozen;
 use quorate_proto::v1::{
     ArtifactRef, Code, FileChunk, ListArtifactsRequest, ListCoordinatorsRequest,
     ListCoordinatorsResponse, ListNodesRequest, NodeInfo, Problem,
@@ -54,15 +55,23 @@ use tonic::Streaming;
 pub struct Session<'a> {
     pub streams: &'a Streams,
     pub paths: &'a ContextPaths,
+    /// The command upgrades quorate, so the coordinator may have another version.
+    pub upgrades: bool,
 }
 
 impl<'a> Session<'a> {
     pub async fn open(&self) -> Outcome<Api<'a>> {
         const LEARN_TIMEOUT: Duration = Duration::from_secs(5);
         let api = Api::open(self.streams, context::load(self.paths)?).await?;
-        // An older coordinator refuses the call.
         if let Ok(Ok(listed)) = timeout(LEARN_TIMEOUT, list_coordinators(&api)).await {
             connect::known::remember(&api.context, &listed);
+            // The leader checks the version too, but only from 0.6.0 on, and not in the methods of an upgrade.
+            if let Some(leader) = listed.coordinators.first()
+                && leader.version != frozen::VERSION
+                && !self.upgrades
+            {
+                return Err(frozen::other_command_line(&leader.version).into());
+            }
         }
         if let Some(note) = api.context.expiry_warning(clock::unix_ms()) {
             self.streams.note(note);
@@ -103,12 +112,12 @@ async fn list_artifacts(api: &Api<'_>) -> Outcome<Vec<ArtifactRef>> {
 
 async fn list_coordinators(api: &Api<'_>) -> Outcome<ListCoordinatorsResponse> {
     let list = api.call(Client::list_coordinators, ListCoordinatorsRequest {});
-    list.await.map_err(explain_version("coordinator"))
+    list.await
 }
 
 async fn list_nodes(api: &Api<'_>) -> Outcome<Vec<NodeInfo>> {
     let request = ListNodesRequest::default();
-    let list = paging::all(api, Client::list_nodes, &request, None, false);
+    let list = paging::all(api, Client::list_nodes, &request, None);
     Ok(list.await?.nodes)
 }
 
@@ -129,20 +138,4 @@ async fn download(
         inspect(&chunk.data);
         file.write(&chunk.data)?;
     }
-}
-
-/// An older coordinator denies the calls that it does not know.
-pub fn explain_version(command: &'static str) -> impl Fn(Failure) -> Failure {
-    let is_unknown = |problem: &Problem| problem.code == Code::DeniedMethod;
-    move |failure| match failure.problems.iter().any(is_unknown) {
-        true => too_old(command),
-        false => failure,
-    }
-}
-
-fn too_old(command: &str) -> Failure {
-    let what = format!("the coordinator is too old for `quorate {command}`");
-    Problem::new(Code::CoordinatorTooOld, what)
-        .next("upgrade the quorate-coordinator package on the coordinator host")
-        .into()
 }

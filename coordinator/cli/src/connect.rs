@@ -8,6 +8,7 @@ use super::failure::{Failure, Outcome};
 use super::streams::Streams;
 use hyper_util::rt::TokioIo;
 use quorate_proto::failover::first_to_answer;
+use quorate_proto::frozen;
 use quorate_proto::limits::{KEEPALIVE_TIMEOUT_SECONDS, MAX_MESSAGE_BYTES};
 use quorate_proto::v1::operator_client::OperatorClient;
 use quorate_proto::v1::{Code, Problem};
@@ -38,7 +39,7 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
 pub const SHORT: Duration = Duration::from_secs(30);
 /// Timeout of calls that wait for nodes, which may run tools with their own timeouts.
 pub const LONG: Duration = Duration::from_secs(180);
-/// A page is about 1 MiB. Older coordinators do not page, and the certificates of thousands of nodes take tens of MiB.
+/// A page is about 1 MiB, but the plans and checks of thousands of nodes are not paged.
 const MAX_RESPONSE_BYTES: usize = 64 * 1024 * 1024;
 
 pub type Client = OperatorClient<Channel>;
@@ -125,6 +126,8 @@ async fn connect(context: &ContextFile) -> Outcome<Client> {
     let dialer = Dialer::new(context)?;
     let probe = dialer.clone();
     let endpoint = Endpoint::from_static("http://coordinator")
+        .user_agent(frozen::USER_AGENT)
+        .map_err(|error| Problem::new(Code::Internal, error.to_string()))?
         .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
         .keep_alive_timeout(Duration::from_secs(KEEPALIVE_TIMEOUT_SECONDS))
         .keep_alive_while_idle(true);

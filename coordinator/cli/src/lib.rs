@@ -103,7 +103,11 @@ async fn run(
     paths: &ContextPaths,
     serve: Serve,
 ) -> Outcome<Exit> {
-    let session = &Session { streams, paths };
+    let session = &Session {
+        streams,
+        paths,
+        upgrades: false,
+    };
     match command {
         Command::Init(args) => local::init(streams, &args).await,
         Command::Serve(args) => local::serve(streams, args, serve).await,

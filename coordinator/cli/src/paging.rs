@@ -8,9 +8,9 @@ use super::output;
 use super::render::Show;
 use super::streams::Streams;
 use quorate_proto::v1::{
-    Code, ListCertificatesRequest, ListCertificatesResponse, ListNodesRequest, ListNodesResponse,
-    ListTokensRequest, ListTokensResponse, Problem, ShowCertificatesRequest,
-    ShowCertificatesResponse, StatusRequest, StatusResponse,
+    ListCertificatesRequest, ListCertificatesResponse, ListNodesRequest, ListNodesResponse,
+    ListTokensRequest, ListTokensResponse, ShowCertificatesRequest, ShowCertificatesResponse,
+    StatusRequest, StatusResponse,
 };
 
 pub trait Paged {
@@ -24,25 +24,18 @@ pub trait Paged {
     fn join(&mut self, next: Self);
 
     fn count(&self) -> usize;
-
-    /// Whether the coordinator applied the filters. An older one ignores them and the page size.
-    fn is_filtered(&self) -> bool;
 }
 
-/// Fetches pages until the last one or until `limit`. `filtered` says whether the user set a filter or a limit.
+/// Fetches pages until the last one or until `limit`.
 pub async fn all<T: Paged<Request = R>, R>(
     api: &Api<'_>,
     method: impl Method<R, T>,
     request: &R,
     limit: Option<u32>,
-    filtered: bool,
 ) -> Outcome<T> {
     // The coordinator caps the page size. A size of 0 would turn paging off.
     let mut remaining = limit.unwrap_or(u32::MAX);
     let mut response = api.call(method, T::page(request, remaining, "")).await?;
-    if filtered && !response.is_filtered() {
-        return Err(outdated_coordinator().into());
-    }
     while !response.next().is_empty() {
         if let Some(limit) = limit {
             remaining = limit.saturating_sub(u32::try_from(response.count()).unwrap_or(u32::MAX));
@@ -70,14 +63,8 @@ pub fn show<T: Paged + Show>(
     output::show(streams, format, response)
 }
 
-fn outdated_coordinator() -> Problem {
-    Problem::new(Code::VersionMismatch, "the coordinator does not support filters or limits")
-        .because("the coordinator is older than this client")
-        .next("install the same quorate version on both sides, or omit the name, --node, --role, --state and --limit")
-}
-
 macro_rules! list {
-    ($request:ty, $response:ty, $items:ident, $($is_filtered:tt)+) => {
+    ($request:ty, $response:ty, $items:ident) => {
         impl Paged for $response {
             type Request = $request;
 
@@ -99,28 +86,22 @@ macro_rules! list {
             fn count(&self) -> usize {
                 self.$items.len()
             }
-
-            fn is_filtered(&self) -> bool {
-                self.$($is_filtered)+
-            }
         }
     };
 }
 
 // Joining keeps the counts of the first page.
-list!(ListNodesRequest, ListNodesResponse, nodes, counts.is_some());
-list!(ListTokensRequest, ListTokensResponse, tokens, chosen);
+list!(ListNodesRequest, ListNodesResponse, nodes);
+list!(ListTokensRequest, ListTokensResponse, tokens);
 list!(
     ListCertificatesRequest,
     ListCertificatesResponse,
-    certificates,
-    chosen
+    certificates
 );
 list!(
     ShowCertificatesRequest,
     ShowCertificatesResponse,
-    certificates,
-    chosen
+    certificates
 );
 
 impl Paged for StatusResponse {
@@ -149,10 +130,5 @@ impl Paged for StatusResponse {
 
     fn count(&self) -> usize {
         self.clusters.iter().map(|it| it.nodes.len()).sum()
-    }
-
-    /// Every coordinator version filters by cluster name.
-    fn is_filtered(&self) -> bool {
-        true
     }
 }

@@ -154,7 +154,6 @@ impl<'a> Watcher<'a> {
     async fn attempt(&self, view: &mut View<'_>) -> Outcome<OperationInfo> {
         let request = WatchOperationRequest {
             id: self.id.to_owned(),
-            changes: true,
         };
         let mut events = self.api.call(Client::watch_operation, request).await?;
         while let Some(event) = self.api.next(&mut events).await? {

@@ -175,7 +175,7 @@ impl Coordinators {
                 in_etcd: cluster.and_then(|etcd| etcd.nodes.get(&member.etcd_node()).copied()),
                 votes: cluster.is_none_or(|etcd| etcd.healthy.contains(&member.etcd_node())),
                 enrolled: agent.is_some(),
-                connected: agent.is_some_and(|it| it.connected && it.host().is_some()),
+                connected: agent.is_some_and(|it| it.connected && it.installed().is_some()),
                 has_user: self.stored_user(member).is_some(),
                 etcd_agent_enrolled: etcd_agent.is_some(),
                 etcd_agent_reports: etcd_agent

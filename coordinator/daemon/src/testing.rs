@@ -340,6 +340,7 @@ pub async fn dial(address: SocketAddr, config: ClientConfig) -> Result<Channel, 
         async move { tls(address, config).await.map(TokioIo::new) }
     });
     Endpoint::from_static("http://localhost")
+        .user_agent(quorate_proto::frozen::USER_AGENT)?
         .connect_with_connector(connect)
         .await
 }
@@ -409,6 +410,7 @@ impl TestNode {
         self.send_hello(Hello {
             node_id: hello_id.to_owned(),
             agent_version: "1.2.3".to_owned(),
+            protocol: quorate_proto::limits::PROTOCOL,
             ..Hello::default()
         })
         .await
@@ -485,12 +487,9 @@ pub async fn until<F: Future<Output = bool>>(mut so: impl FnMut() -> F) {
     .expect("the condition did not hold in time");
 }
 
-/// Opens a session whose agent may send logs.
-pub async fn connect(env: &TestEnv, node: &TestNode, logs: bool) -> TestSession {
+/// Opens a session whose agent has reported.
+pub async fn connect(env: &TestEnv, node: &TestNode) -> TestSession {
     let session = node.session().await;
-    if logs {
-        session.send(FromAgent::Features(Features { logs })).await;
-    }
     env.report(&session, HostFacts::default()).await;
     session
 }

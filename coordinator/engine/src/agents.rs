@@ -1,10 +1,11 @@
 //! The engine's interface to the agents' sessions. It is a trait so that a simulation can replace the network.
 
 pub mod bridge;
+pub mod gate;
 
 use quorate_access::sessions::Share;
 use quorate_artifacts::Platform;
-use quorate_proto::limits::AGENT_PACKAGE;
+use quorate_proto::limits::{AGENT_PACKAGE, PROTOCOL};
 use quorate_proto::v1::{
     CoordinatorMessage, EtcdView, HostFacts, KubeView, Markers, NodeReport, OrderDone,
     OrderProgress, Problem,
@@ -23,7 +24,10 @@ pub struct AgentState {
     /// When its last message and its last report arrived, in Unix milliseconds. 0 if this coordinator has received none.
     pub last_seen_ms: u64,
     pub reported_ms: u64,
+    /// It is `None` if the agent has another protocol.
     pub report: Option<Arc<NodeReport>>,
+    /// The report of an agent with another protocol. Only [`AgentState::installed`] reads it.
+    pub foreign_report: Option<Arc<NodeReport>>,
     /// The node's clock minus ours, measured when a message arrived. Latency can make a clock seem behind, but never ahead.
     pub clock_offset_ms: i64,
     /// The agent's version. Empty until it has connected.
@@ -32,7 +36,19 @@ pub struct AgentState {
     pub protocol: u32,
 }
 
+/// What the frozen fields of a report say about an agent of any protocol.
+pub struct Installed<'a> {
+    /// The version of the package from which the agent was started, or else its own.
+    pub version: &'a str,
+    pub architecture: &'a str,
+    pub packages_marker: &'a str,
+}
+
 impl AgentState {
+    pub fn is_other_version(&self) -> bool {
+        self.connected && self.protocol != PROTOCOL
+    }
+
     pub fn host(&self) -> Option<&HostFacts> {
         self.report.as_ref()?.host.as_ref()
     }
@@ -54,9 +70,15 @@ impl AgentState {
         self.host().map(Platform::of).unwrap_or_default()
     }
 
-    /// The version of the package from which the agent was started. Older agents do not report it.
-    pub fn package_version(&self) -> Option<&str> {
-        self.host()?.versions.get(AGENT_PACKAGE).map(String::as_str)
+    /// `None` until the first report of the agent's last session.
+    pub fn installed(&self) -> Option<Installed<'_>> {
+        let report = self.report.as_ref().or(self.foreign_report.as_ref())?;
+        let host = report.host.as_ref()?;
+        Some(Installed {
+            version: host.versions.get(AGENT_PACKAGE).unwrap_or(&self.version),
+            architecture: &host.architecture,
+            packages_marker: &report.markers.as_ref()?.packages,
+        })
     }
 }
 

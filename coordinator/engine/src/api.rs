@@ -182,7 +182,7 @@ impl Engine {
     ) -> Result<EventStream, Problem> {
         // Subscribe before reading the record, so that an operation that ends in between is not missed.
         let events = &self.shared.operation_events;
-        let watch = events.watch(&request.id, !request.changes);
+        let watch = events.watch(&request.id);
         let operation = self.shared.operation(&request.id)?;
         if operation.as_ref().is_none_or(|it| it.finished_ms != 0) {
             events.end(&request.id);

@@ -10,6 +10,7 @@ pub mod loop_state;
 pub mod membership;
 pub mod orders;
 mod out_of_service;
+pub mod own_packages;
 mod pacer;
 mod preflight;
 mod preflight_retry;

@@ -17,6 +17,7 @@ pub mod liveness;
 pub mod missing;
 pub mod node_ports;
 pub mod observer;
+pub mod old_agents;
 mod orphans;
 pub mod pace;
 pub mod services;

@@ -11,6 +11,7 @@
 
 pub mod admission;
 pub mod adoption;
+pub mod agent_upgrade;
 pub mod apply;
 pub mod coordinators;
 pub mod drill;

@@ -10,7 +10,7 @@ pub const TOKENS: usize = 5_000;
 /// Nodes per status page. Each takes about 100 bytes, and every page recomputes its cluster's status.
 pub const STATUS_NODES: usize = 5_000;
 
-/// The effective page size. Older clients send 0 and do not request further pages, so they get everything.
+/// The effective page size. A caller that asks for 0 gets everything.
 pub fn size(asked: u32, most: usize) -> usize {
     match usize::try_from(asked).unwrap_or(most) {
         0 => usize::MAX,
@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn page_sizes_are_capped_except_for_old_clients() {
+    fn page_sizes_are_capped_unless_everything_is_asked_for() {
         let sizes = [size(0, 9), size(5, 9), size(u32::MAX, 9)];
         assert_eq!(sizes, [usize::MAX, 5, 9]);
     }

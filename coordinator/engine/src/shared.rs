@@ -6,6 +6,7 @@ mod per_cluster;
 mod steady_clock;
 pub mod timers;
 
+use crate::agents::gate::Gate;
 use crate::agents::{AgentState, Agents};
 use crate::events::operation::OperationEvents;
 use crate::events::status::StatusEvents;
@@ -136,7 +137,7 @@ impl Shared {
             decide: Arc::new(round::next),
             choose: unattended::choose,
             tasks: Mutex::default(),
-            agents,
+            agents: Arc::new(Gate(agents)),
             artifacts,
             epoch,
             version: version.to_owned(),
@@ -413,7 +414,7 @@ impl Shared {
 
     // ---- orders
 
-    /// Fails if the agent is not connected or its queue is full.
+    /// Fails if the agent is not connected, its queue is full, or the [`Gate`] refuses the message.
     pub fn send(&self, node: &str, message: coordinator_message::Message) -> Result<(), Problem> {
         let message = Some(message);
         self.agents.send(node, CoordinatorMessage { message })

@@ -50,6 +50,7 @@ pub struct Agent {
     pub lingers: bool,
     /// The protocol of an agent of another version.
     pub protocol: Option<u32>,
+    pub version: Option<&'static str>,
     /// It never confirms the settings of fencing.
     pub ignores_fencing: bool,
     /// This many orders find its queue full.
@@ -283,8 +284,9 @@ impl Agents for World {
             last_seen_ms: node.heard_ms,
             reported_ms: node.heard_ms,
             report: node.report.clone(),
+            foreign_report: None,
             clock_offset_ms: node.clock_offset_ms,
-            version: "1.0".to_owned(),
+            version: node.version.unwrap_or("test").to_owned(),
             protocol: node.protocol.unwrap_or(PROTOCOL),
         })
     }

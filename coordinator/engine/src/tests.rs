@@ -43,6 +43,7 @@ mod services;
 mod starting_over;
 mod token_scope;
 mod updates;
+mod versions;
 mod viewers;
 mod volumes;
 

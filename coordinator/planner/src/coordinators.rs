@@ -1,5 +1,6 @@
-//! The operations on the coordinators themselves. They belong to no cluster, so they have their own facts and steps.
+//! The operations on the coordinators themselves, and the upgrade of agents. They belong to no cluster, so they have their own facts and steps.
 
+pub mod agents;
 mod ca_rotation;
 mod change;
 mod model;
@@ -15,6 +16,7 @@ fn active(facts: &CoordinatorFacts) -> &dyn CoordinatorOperation {
         None | Some(Request::Change) => &change::Change,
         Some(Request::RotateCa) => &ca_rotation::CaRotation,
         Some(Request::Upgrade(_)) => &upgrade::Upgrade,
+        Some(Request::UpgradeAgents { .. }) => &agents::UpgradeAgents,
     }
 }
 
@@ -29,6 +31,7 @@ pub fn next(facts: &CoordinatorFacts) -> CoordinatorDecision {
     };
     decision.steps.extend(change::clean_ups(facts));
     decision.steps.extend(ca_chores(facts));
+    decision.steps.extend(agents::steps(facts));
     decision
 }
 

@@ -14,7 +14,7 @@ mod orphans;
 mod tests;
 
 pub use checked::Checked;
-pub use evidence::{Evidence, has_frozen_pods, since};
+pub use evidence::{Evidence, OtherVersion, has_frozen_pods, since};
 pub use finding::{Finding, Id};
 
 use quorate_proto::v1::{CheckName, Health};

@@ -108,6 +108,9 @@ fn of_node(
     if !known.connected {
         return Progress::waiting("its agent is not connected");
     }
+    if known.is_other_version {
+        return Progress::waiting("its agent has another version than the coordinator");
+    }
     if let Some(failure) = facts
         .failures
         .by_name(&name.0)

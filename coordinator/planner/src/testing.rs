@@ -238,7 +238,6 @@ pub fn reboot(node: &str, stage: MaintenanceStage) -> ActiveOperation {
         name: name(node),
         boot_id: "boot".into(),
         stage,
-        agent_package: String::new(),
     };
     ActiveOperation::Maintenance(NodeMaintenance::new(Maintenance::Reboot, vec![vec![node]]))
 }

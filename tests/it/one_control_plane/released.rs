@@ -1,13 +1,12 @@
 //! A cluster that an earlier release has formed goes on with this one. `QUORATE_RELEASED` names the folder of that release's packages.
 
 use crate::support::backups::{Offsite, SECRET_KEY, back_up, restore};
-use crate::support::coordinators;
 use crate::support::expect::{all_ready, ensure_voters, says_nothing_to_do};
 use crate::support::fleets::{CLUSTER, FORM, SOON, released_packages};
 use crate::support::nodes::node_command;
 use anyhow::{Result, ensure};
 use quorate_tests::kit;
-use quorate_tests::lab::{Host, Lab, eventually};
+use quorate_tests::lab::{Lab, eventually};
 use quorate_tests::product::packages::packages;
 use quorate_tests::product::{Fleet, kubernetes, workload};
 use quorate_tests::runner::Steps;
@@ -17,12 +16,11 @@ use quorate_tests::steps;
 const PROCESSES: &str = "/root/processes";
 const HOST_PATH_USER: &str = include_str!("volumes/cache.yaml");
 
-/// One agent is upgraded before the coordinator and the others after it. The coordinator is upgraded in the middle of an operation.
+/// The coordinator alone is upgraded with apt, in the middle of an operation.
 pub fn a_cluster_of_an_earlier_release_goes_on() -> Steps<Fleet> {
     Steps::on(five_hosts).chain(steps![
         the_earlier_release_forms_it,
         the_coordinator_is_upgraded_during_a_join,
-        the_agents_are_upgraded,
         a_worker_joins_and_nothing_has_restarted,
         a_new_agent_resets_what_the_old_one_has_set_up,
     ])
@@ -64,28 +62,33 @@ fn the_earlier_release_forms_it(fleet: &Fleet) -> Result<()> {
 
 fn the_coordinator_is_upgraded_during_a_join(fleet: &Fleet) -> Result<()> {
     let new = packages()?;
-    fleet.node("w1")?.install_debs(&[&new.agent])?;
     let grown = file(fleet, &["n1", "n2"], &["w1"])?;
     let path = fleet.write_file("grown.yaml", &grown)?;
     let operation = fleet.quorate(&["apply", "-f", &path, "--yes", "--no-wait"])?;
     fleet.coordinator.install_debs(&[&new.coordinator])?;
-    fleet.wait_connected("n2")?;
+    eventually(SOON, "status to ask for the agent's package", || {
+        let status = fleet.status(CLUSTER)?.to_string();
+        ensure!(status.contains("artifacts add quorate-agent_"), "{status}");
+        Ok(Some(()))
+    })?;
+    fleet.add_package(&new.agent)?;
+    the_agents_are_upgraded(fleet)?;
     fleet.wait_operation(operation.trim(), FORM)?;
     ensure_voters(fleet.node("n1")?, &["n1", "n2"])?;
+    fleet.wait_health(CLUSTER, "healthy", SOON)?;
     says_nothing_to_do(&fleet.apply(&grown, FORM)?)
 }
 
 /// w2 is in no cluster yet.
 fn the_agents_are_upgraded(fleet: &Fleet) -> Result<()> {
-    coordinators::unpack_new_release(&fleet.coordinator)?;
-    coordinators::upgrade(&fleet.coordinator, 0, "the agent on w2")?;
-    let version = |host: &Host| host.ok(["quorate-agent", "--version"]);
-    let new = version(fleet.node("w1")?)?;
-    for node in &fleet.nodes {
-        ensure!(version(node)? == new, "{node} has the old agent");
-    }
-    fleet.wait_none_lost()?;
-    fleet.wait_health(CLUSTER, "healthy", SOON).map(drop)
+    let new = Some(packages()?.version()?);
+    eventually(FORM, "the agents to be upgraded", || {
+        for node in &fleet.nodes {
+            let installed = node.package_version("quorate-agent")?;
+            ensure!(installed == new, "{node} has {installed:?}");
+        }
+        Ok(Some(()))
+    })
 }
 
 fn a_worker_joins_and_nothing_has_restarted(fleet: &Fleet) -> Result<()> {

@@ -2,9 +2,9 @@
 
 mod application;
 
-use super::World;
 use super::network::Network;
 use super::site::{SITES, Site};
+use super::{World, upgrade};
 use application::OnlyHelm;
 use quorate_daemon::application::Application;
 use quorate_engine::Engine;
@@ -175,7 +175,7 @@ impl Coordinator {
             }),
             artifacts,
             epoch,
-            "simulated",
+            upgrade::VERSION,
             Arc::new(move || clock.now_ms()),
         )
         .with_ids(Arc::new(move || {
@@ -192,6 +192,10 @@ impl Coordinator {
         shared.choose = self.setup.choose.unwrap_or(shared.choose);
         match Engine::start_with(shared, events) {
             Ok(engine) => {
+                if world.lock().is_upgraded {
+                    // The engine operates them until its process ends.
+                    std::mem::forget(engine.operate(Arc::new(upgrade::Alone)));
+                }
                 self.set(Some(engine));
                 site.run.send_modify(|number| *number += 1);
                 world.trace(&format!("the coordinator starts, epoch {epoch:x}"));

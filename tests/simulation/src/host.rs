@@ -19,6 +19,8 @@ pub type Machine = Node<Host>;
 pub struct Host {
     /// The machine is lost permanently: nothing powers it on again.
     pub gone: bool,
+    /// Its agent is of the release before the coordinator's.
+    pub is_outdated: bool,
 
     // Lost with the power
     /// Counts boots. Work that began in an earlier boot has ended.

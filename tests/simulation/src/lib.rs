@@ -8,7 +8,7 @@
 //! - Coordinators: `coordinator` is the process, `site` its disk, `failover` restores a second one, and `network` connects the agents.
 //!   `standbys` has schedules of its own for the operations on them.
 //! - Scenarios: a `scenario` has a `cluster` and `goals`. The `operator` pursues them with `requests` and manual `interventions`, in spite
-//!   of `faults`. Some end with an `absence` of the operator.
+//!   of `faults`. Some end with an `absence` of the operator, and some have an `upgrade` of quorate.
 //! - A vendor's `application` has schedules of its own, in which a `customer` takes the operator's place.
 //! - So has a cluster with volumes, whose `owner` moves and replaces their data.
 //! - The [`restore_points`] have schedules of their own, which last weeks and have no agents.
@@ -49,6 +49,7 @@ mod standbys;
 mod state;
 mod storage;
 mod trace;
+mod upgrade;
 
 #[cfg(test)]
 mod tests;
@@ -101,6 +102,8 @@ struct State {
     /// How often each fault was injected.
     pub faults: BTreeMap<&'static str, u64>,
     pub faults_over: bool,
+    /// The coordinator has been upgraded, and runs the controller of agents.
+    pub is_upgraded: bool,
     pub completed: Vec<Operation>,
     /// The elapsed time at which the operator began to pursue the current goal.
     pub goal_since_ms: u64,

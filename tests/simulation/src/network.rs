@@ -1,14 +1,15 @@
 //! The network between agents and coordinators. A link delays messages, duplicates them, is cut or is reset. Messages keep their order
 //! within a session, but not across sessions.
 
-use super::World;
 use super::checks::Membership;
 use super::host::node_id;
+use super::{World, upgrade};
 use quorate_access::sessions::Share;
 use quorate_engine::agents::{AgentEvent, AgentState, Agents};
-use quorate_proto::limits::HEARTBEAT_SECONDS;
+use quorate_proto::limits::{AGENT_PACKAGE, HEARTBEAT_SECONDS};
 use quorate_proto::v1::agent_message::Message as Theirs;
 use quorate_proto::v1::coordinator_message::Message as Ours;
+use quorate_proto::v1::order::Action;
 use quorate_proto::v1::*;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -47,6 +48,7 @@ struct View {
     report: Option<Arc<NodeReport>>,
     /// A result has arrived since the last report.
     awaits_report: bool,
+    is_outdated: bool,
 }
 
 impl View {
@@ -158,7 +160,6 @@ impl World {
             // The real proof is a signature, which only other coordinators verify.
             epoch_proof: epoch.to_be_bytes().to_vec(),
             unix_ms: i64::try_from(now).unwrap_or_default(),
-            takes_same_certificates: false,
             renew: false,
             heartbeat_seconds: HEARTBEAT_SECONDS,
             endpoints: vec!["coordinator:7443".to_owned()],
@@ -166,6 +167,7 @@ impl World {
         let _ = line.try_send(InFlight(Instant::now() + self.latency(), welcome));
         let runs = &hello.running_orders;
         self.trace(&format!("{name} connects to {epoch:x}: runs {runs:?}"));
+        let is_outdated = self.machine(name, |it| it.is_outdated);
         let (number, events) = {
             let mut state = self.lock();
             let sessions = &mut state.sessions[at];
@@ -179,6 +181,7 @@ impl World {
                 reported_ms: 0,
                 report: None,
                 awaits_report: false,
+                is_outdated,
             };
             sessions.views.insert(name.to_owned(), view);
             (number, sessions.events.clone()?)
@@ -281,7 +284,6 @@ impl World {
             | Theirs::Heartbeat(_)
             | Theirs::Accepted(_)
             | Theirs::LogReply(_)
-            | Theirs::Features(_)
             | Theirs::Goodbye(_) => {}
         }
         true
@@ -318,13 +320,16 @@ impl Agents for Network {
         let machine = state.model.nodes.get(name);
         let machine = machine.filter(|it| !it.is_revoked(self.at))?;
         let sessions = state.sessions[self.at].of(self.epoch, self.world.sites[self.at].epoch());
+        let view = sessions.and_then(|it| it.views.get(name));
+        let (version, protocol) = upgrade::hello(view.is_some_and(|it| it.is_outdated));
         let known = AgentState {
             node_id: node_id(machine),
             name: name.to_owned(),
-            protocol: quorate_proto::limits::PROTOCOL,
+            version,
+            protocol,
             ..AgentState::default()
         };
-        Some(match sessions.and_then(|it| it.views.get(name)) {
+        Some(match view {
             None => known,
             Some(view) => AgentState {
                 connected: view.line.is_some(),
@@ -394,6 +399,13 @@ impl World {
         let epoch = order.epoch;
         self.trace(&format!("order {id} {kind} to {name}, epoch {epoch:x}"));
         let mut state = self.lock();
+        let view = state.sessions[at].views.get(name);
+        let is_upgrade =
+            matches!(&order.action, Some(Action::Install(it)) if it.packages == [AGENT_PACKAGE]);
+        if view.is_some_and(|it| it.is_outdated && it.line.is_some()) && !is_upgrade {
+            let violation = format!("the outdated agent of {name} gets {kind}");
+            state.checks.violated(violation);
+        }
         let voters = state.voters();
         let learners = state.own_members().filter(|it| it.learner);
         let learners = learners.map(|it| it.peer_url.clone()).collect();

@@ -18,7 +18,7 @@ use super::requests::WHO;
 use super::scenario::Scenario;
 use super::site::SITES;
 use super::storage::Answer;
-use super::{World, agent, faults, kubelets};
+use super::{World, agent, faults, kubelets, upgrade};
 use quorate_engine::shared::{Choose, Decide};
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -65,6 +65,8 @@ pub struct Options {
     pub absence: Option<Absence>,
     /// Replaces the scenario of the seed.
     pub scenario: Option<Scenario>,
+    /// The coordinator is upgraded during the given scenario, which must keep all its machines.
+    pub upgrades: bool,
     /// Replaces the kind of the seed.
     pub kind: Option<Kind>,
     /// Replaces what the owner of the volumes does.
@@ -136,7 +138,7 @@ async fn run_schedule(seed: u64, folder: &Path, options: &Options) -> Report {
     let scenario = scenario.unwrap_or_else(|| Scenario::of(seed));
     let mut random = Random::new(seed ^ 4);
     // In some schedules the coordinator is restored at a second site.
-    let fails_over = random.chance(200) && scenario.allows_failover();
+    let fails_over = random.chance(200) && scenario.allows_failover() && !options.upgrades;
     let sites = if fails_over { SITES } else { 1 };
     // In most schedules the faults continue until all goals are met.
     let late = (random.chance(750) || scenario.has(&Goal::Outage { calm: false }))
@@ -169,6 +171,8 @@ async fn run_schedule(seed: u64, folder: &Path, options: &Options) -> Report {
     };
     let operator = tokio::spawn(operator.run(scenario.clone()));
     let operating = operator.abort_handle();
+    let upgrade = upgrade::run(Arc::clone(&world), Arc::clone(&coordinators));
+    let upgrade = options.upgrades.then(|| tokio::spawn(upgrade));
     let injected = async {
         faults::inject(Arc::clone(&world), Arc::clone(&coordinators), seed).await;
         while late && !operating.is_finished() {
@@ -185,7 +189,10 @@ async fn run_schedule(seed: u64, folder: &Path, options: &Options) -> Report {
     end_faults(&world, &coordinators);
     let over = world.elapsed_ms();
     let converges = async {
-        let ended = operator.await.is_ok();
+        let mut ended = operator.await.is_ok();
+        if let Some(upgrade) = upgrade {
+            ended &= upgrade.await.is_ok();
+        }
         while is_settled(last, &world).is_err() {
             tokio::time::sleep(POLL).await;
         }

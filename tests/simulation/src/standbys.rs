@@ -92,8 +92,9 @@ impl Model {
             CoordinatorStep::ShareKey
             | CoordinatorStep::ReplaceKey
             | CoordinatorStep::RenewContext(_)
-            | CoordinatorStep::Upgrade(_)
-            | CoordinatorStep::UpgradeAgent(_) => self.keep_up(step),
+            | CoordinatorStep::Upgrade(_) => self.keep_up(step),
+            // The engine runs these itself.
+            CoordinatorStep::UpgradeAgent { .. } | CoordinatorStep::AwaitAgent(_) => {}
             CoordinatorStep::Depart(_) => {
                 self.violations.extend(member.in_etcd.map(|_| LEFT_IN_ETCD));
                 facts
@@ -115,7 +116,7 @@ impl Model {
         }
     }
 
-    /// Adds, removes, revokes or loses a machine. Returns whether an operation is stored with that, which release 0.3.0 does not do.
+    /// Adds, removes, revokes or loses a machine. Returns whether an operation is stored with that, which a revocation does not do.
     fn disturb(&mut self) -> bool {
         let node = format!("n{}", self.random.between(1, 4));
         let facts = &mut self.facts;

@@ -54,6 +54,7 @@ impl World {
                 sessions: Default::default(),
                 faults: BTreeMap::new(),
                 faults_over: false,
+                is_upgraded: false,
                 completed: Vec::new(),
                 goal_since_ms: 0,
                 has_stateful_set: false,

@@ -77,6 +77,30 @@ fn the_same_seed_is_the_same_schedule() {
     }
 }
 
+#[test]
+fn outdated_agents_are_upgraded_beside_an_operation() {
+    let mut cluster = Cluster::new(Topology::Stacked, &["n1", "n2", "n3", "w1", "w2"]);
+    cluster.policy = Policy::Fence;
+    let operations = [
+        (Operation::Renew, Goal::Renewal),
+        (Operation::Upgrade, Goal::Upgrade("v1.32.4")),
+        (
+            Operation::Grow,
+            Goal::Grow(vec!["n4".to_owned(), "n5".to_owned()]),
+        ),
+    ];
+    for (seed, (operation, goal)) in (1..=9).zip(operations.into_iter().cycle()) {
+        let options = Options {
+            scenario: Some(Scenario::new(cluster.clone()).then(operation, vec![goal])),
+            upgrades: true,
+            ..Options::default()
+        };
+        let report = run(seed, &scratch(), options).expect("run");
+        assert_eq!(report.violations, [""; 0], "seed {seed}");
+        assert!(report.faults.contains_key("the coordinator is upgraded"));
+    }
+}
+
 fn etcd() -> Scenario {
     Scenario::new(Cluster::new(Topology::Etcd, &THREE))
 }

@@ -1,7 +1,7 @@
 //! Tests log queries and the advice that refers to logs.
 
 use super::*;
-use quorate_proto::v1::{Features, LogComponent, LogQuery, LogReply};
+use quorate_proto::v1::{LogComponent, LogQuery, LogReply};
 
 async fn ask(session: &mut Session, component: LogComponent) -> LogReply {
     let query = LogQuery {
@@ -23,9 +23,6 @@ async fn logs_are_read_while_an_order_runs_and_are_not_journaled() {
     std::fs::write(folder.join("0.log"), record).unwrap();
     let agent = node.start().await;
     let mut session = welcomed(&mut coordinator, 1).await;
-    let after_hello = |message| (!matches!(message, FromAgent::Hello(_))).then_some(message);
-    let first = session.next(after_hello).await;
-    assert_eq!(first, Some(FromAgent::Features(Features { logs: true })));
     let busy = install(1, "wait");
     session.deliver(&busy, &[]).await;
 

@@ -1,15 +1,11 @@
 //! Log queries that wait for an agent's reply.
 
 use super::{SendError, Session, Sessions};
-use quorate_proto::v1::{Features, LogQuery, LogReply, coordinator_message};
+use quorate_proto::v1::{LogQuery, LogReply, coordinator_message};
 use std::sync::atomic::Ordering;
 use tokio::sync::oneshot;
 
 impl Sessions {
-    pub fn features(&self, session: &Session, features: Features) {
-        self.with_current(session, |entry| entry.view.reads_logs = features.logs);
-    }
-
     /// Sends a query under a new ID. The receiver fails if the node's session ends before the reply.
     pub fn query_logs(
         &self,

@@ -22,8 +22,6 @@ pub struct NodeView {
     pub peer: SocketAddr,
     pub agent_version: String,
     pub protocol: u32,
-    /// Known by the time of the first report.
-    pub reads_logs: bool,
     pub boot_id: String,
     pub running_orders: Arc<[String]>,
     pub report: Option<Arc<NodeReport>>,
@@ -51,7 +49,6 @@ impl NodeView {
             peer,
             agent_version: hello.agent_version.clone(),
             protocol: hello.protocol,
-            reads_logs: false,
             boot_id: hello.boot_id.clone(),
             running_orders: hello.running_orders.clone().into(),
             report: None,

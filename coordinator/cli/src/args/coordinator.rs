@@ -164,7 +164,7 @@ pub enum CoordinatorCommand {
     ///   quorate coordinator rotate-ca --complete
     #[command(verbatim_doc_comment)]
     RotateCa(RotateCaArgs),
-    /// Upgrade quorate itself: every agent and every coordinator
+    /// Upgrade quorate itself: every coordinator and every agent
     ///
     /// It stops at the first package that does not come up, and continues when you repeat it. Exits
     /// with 3 if it has left out an agent. See quorate-upgrade(7).

@@ -97,8 +97,8 @@ pub enum NodeCommand {
     Uncordon(UncordonArgs),
     /// Upgrade agents to the newest quorate-agent package among the artifacts
     ///
-    /// One worker goes first, then the others in batches, then the control planes one
-    /// at a time. The upgrade stops at the first agent that does not come back. Pods
+    /// One worker goes first. The others follow in batches, each with at most one control
+    /// plane. The upgrade stops at the first agent that does not come back. Pods
     /// are not affected. See quorate-upgrade(7).
     ///
     /// Examples:
@@ -165,7 +165,7 @@ pub struct UpgradeAgentArgs {
     /// Nodes whose agents to upgrade [default: every node of the cluster]
     #[arg(value_name = "NAME")]
     pub names: Vec<String>,
-    /// Number of workers to upgrade at a time
+    /// Number of agents to upgrade at a time
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
     pub batch_size: u32,
     #[command(flatten)]

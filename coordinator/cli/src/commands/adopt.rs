@@ -1,7 +1,7 @@
 //! `quorate adopt`.
 
+use super::Session;
 use super::change::Change;
-use super::{Session, explain_version};
 use crate::args::AdoptArgs;
 use crate::connect::{Client, LONG};
 use crate::exit::Exit;
@@ -24,8 +24,7 @@ pub async fn run(session: &Session<'_>, args: AdoptArgs) -> Outcome<Exit> {
         file: String::new(),
     };
     let api = &session.open().await?;
-    let plan = api.long(Client::plan_adoption, request.clone()).await;
-    let plan = plan.map_err(explain_version("adopt"))?;
+    let plan = api.long(Client::plan_adoption, request.clone()).await?;
     let mut change = Change::planned(api, &args.plan);
     change.present_plan(&plan, &plan.refusals)?;
     let Some(mut output) = output else {

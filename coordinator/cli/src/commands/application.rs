@@ -5,7 +5,7 @@ mod data;
 mod follow;
 mod narration;
 
-use super::{Session, explain_version};
+use super::Session;
 use crate::args::{ApplicationCommand, DeployArgs, ProgressMode};
 use crate::confirm;
 use crate::connect::{Api, Client};
@@ -64,7 +64,7 @@ pub async fn run(session: &Session<'_>, command: ApplicationCommand) -> Outcome<
             let stopped = application
                 .api
                 .call(Client::stop_application_change, request);
-            stopped.await.map_err(explain_version("application stop"))?;
+            stopped.await?;
             session
                 .streams
                 .note("The change is being stopped. To follow that: quorate application status");
@@ -75,9 +75,7 @@ pub async fn run(session: &Session<'_>, command: ApplicationCommand) -> Outcome<
             confirm::yes(session.streams, question, yes)?;
             let request = InterruptMigrationsRequest {};
             let interrupted = application.api.long(Client::interrupt_migrations, request);
-            interrupted
-                .await
-                .map_err(explain_version("application interrupt"))?;
+            interrupted.await?;
             session
                 .streams
                 .note("Any migration that was running is being ended, and counts as failed.");
@@ -108,18 +106,6 @@ pub async fn run(session: &Session<'_>, command: ApplicationCommand) -> Outcome<
     }
 }
 
-/// An older coordinator would drop the answer without a word.
-fn ensure_knows_https(version: &str) -> Outcome<()> {
-    if !quorate_proto::coordinators::is_older(version, "0.5.0~") {
-        return Ok(());
-    }
-    let what = format!("the installed quorate {version} takes no host name or certificate");
-    let next = "update without them first, and then run the file again with them";
-    Err(Failure::refused(
-        Problem::new(Code::RefusedInstaller, what).next(next),
-    ))
-}
-
 /// Refuses answers while an update to another version than `version` waits, because a change deploys the whole draft.
 pub fn check_no_other_update(status: &ApplicationStatus, version: &str) -> Outcome<()> {
     let staged = status.staged_version.as_str();
@@ -144,7 +130,7 @@ impl<'a> Application<'a> {
     pub async fn open(session: &Session<'a>) -> Outcome<Self> {
         let api = session.open().await?;
         let before = api.call(Client::show_application, ShowApplicationRequest {});
-        let before = before.await.map_err(explain_version("application"))?;
+        let before = before.await?;
         Ok(Application { api, before })
     }
 
@@ -225,9 +211,6 @@ impl<'a> Application<'a> {
         let streams = self.api.streams;
         if !answers.is_empty() {
             let status = self.status().await?;
-            if answers.https.is_some() {
-                ensure_knows_https(&status.quorate_version)?;
-            }
             request.answers = Some(answers.request(&status)?);
         }
         (request.dry_run, request.ignore_requirements) = (true, args.ignore_requirements);

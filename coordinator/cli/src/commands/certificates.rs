@@ -1,7 +1,7 @@
 //! `quorate certificates`.
 
 use super::change::Change;
-use super::{Session, explain_version, resolve_cluster};
+use super::{Session, resolve_cluster};
 use crate::args::{
     CertificatesArgs, CertificatesCommand, CertificatesListArgs, ClusterChoice, Format, IssuedArgs,
     RenewArgs, RotateKeysArgs, SetNamesArgs, word,
@@ -72,8 +72,7 @@ async fn list(session: &Session<'_>, args: CertificatesListArgs) -> Outcome<Exit
 
     let limit = args.limit.limit;
     let filtered = args.node.is_some() || args.state.is_some() || limit.is_some();
-    let mut response =
-        paging::all(api, Client::show_certificates, &request, limit, filtered).await?;
+    let mut response = paging::all(api, Client::show_certificates, &request, limit).await?;
     if let Some(limit) = limit {
         // A page holds all certificates of a node, so it can exceed the limit.
         let limit = usize::try_from(limit).unwrap_or(usize::MAX);
@@ -104,7 +103,7 @@ async fn issued(session: &Session<'_>, args: IssuedArgs) -> Outcome<Exit> {
     };
     let limit = args.limit.limit;
     let filtered = args.identity.is_some() || args.state.is_some() || limit.is_some();
-    let response = paging::all(api, Client::list_certificates, &request, limit, filtered).await?;
+    let response = paging::all(api, Client::list_certificates, &request, limit).await?;
     paging::show(session.streams, args.output.output, filtered, &response)
 }
 
@@ -145,8 +144,7 @@ async fn rotate(session: &Session<'_>, args: RotateKeysArgs) -> Outcome<Exit> {
     };
     let mut change = Change::planned(api, &args.plan);
     let plan = loop {
-        let plan = api.long(Client::plan_key_rotation, request.clone()).await;
-        let plan = plan.map_err(explain_version("certificates rotate"))?;
+        let plan = api.long(Client::plan_key_rotation, request.clone()).await?;
         if !change.wait_if_busy(&plan.refusals).await? {
             break plan;
         }

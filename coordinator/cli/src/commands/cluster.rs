@@ -6,7 +6,7 @@ pub mod restore;
 
 use super::change::Change;
 use super::snapshot::SNAPSHOT_TIMEOUT;
-use super::{Session, explain_version, recover, resolve_cluster};
+use super::{Session, recover, resolve_cluster};
 use crate::args::{ClusterCommand, DryRunArgs};
 use crate::connect::Client;
 use crate::exit::Exit;
@@ -55,8 +55,7 @@ async fn export(session: &Session<'_>, cluster: Option<String>) -> Outcome<Exit>
     let api = &session.open().await?;
     let cluster = resolve_cluster(api, cluster).await?;
     let request = ExportClusterRequest { cluster };
-    let response = api.call(Client::export_cluster, request).await;
-    let response = response.map_err(explain_version("cluster export"))?;
+    let response = api.call(Client::export_cluster, request).await?;
     let file = outside_files::with_note(&response.file, &response.other_author, Path::new("."));
     // A file must get the exact text, and a terminal no control characters.
     let is_terminal = session.streams.out_style(false).is_terminal();

@@ -1,6 +1,6 @@
 //! `quorate console`.
 
-use super::{Session, explain_version};
+use super::Session;
 use crate::connect::Client;
 use crate::exit::Exit;
 use crate::failure::Outcome;
@@ -10,15 +10,14 @@ use quorate_text::clean;
 pub async fn run(session: &Session<'_>, off: bool) -> Outcome<Exit> {
     let api = &session.open().await?;
     let streams = session.streams;
-    let explain = explain_version("console");
     if off {
         let close = api.call(Client::close_console, CloseConsoleRequest {});
-        close.await.map_err(explain)?;
+        close.await?;
         streams.note("The console is off.");
         return Ok(Exit::Ok);
     }
     let open = api.call(Client::open_console, OpenConsoleRequest {});
-    let opened = open.await.map_err(explain)?;
+    let opened = open.await?;
     if opened.turned_on {
         streams.note("The console is now on. To turn it off, run: quorate console --off");
     }

@@ -4,7 +4,7 @@ mod machine;
 mod rotate_ca;
 mod upgrade;
 
-use super::{Session, backup, explain_version, list_coordinators};
+use super::{Session, backup, list_coordinators};
 use crate::args::{CoordinatorChangeArgs, CoordinatorCommand, ExternalEtcdArgs, Format};
 use crate::connect::{Api, Client};
 use crate::exit::Exit;
@@ -96,10 +96,7 @@ async fn change(
         dry_run: true,
         ..request.clone()
     };
-    let plan = api
-        .call(Client::change_coordinators, dry_run)
-        .await
-        .map_err(explain_version("coordinator"))?;
+    let plan = api.call(Client::change_coordinators, dry_run).await?;
     let warnings = plan.warnings.iter().map(|it| format!("warning: {it}"));
     let text = clean_lines(plan.changes.iter().cloned().chain(warnings));
     if args.dry_run {

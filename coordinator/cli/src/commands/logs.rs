@@ -1,6 +1,6 @@
 //! `quorate logs`.
 
-use super::{Session, explain_version};
+use super::Session;
 use crate::args::LogsArgs;
 use crate::connect::{Api, Client};
 use crate::exit::Exit;
@@ -33,7 +33,7 @@ pub async fn run(session: &Session<'_>, args: LogsArgs) -> Outcome<Exit> {
             return Ok(Exit::Ok);
         };
         if failure.exit != Exit::Unreachable || reader.tries_left == 0 {
-            return Err(explain_version("logs")(failure));
+            return Err(failure);
         }
         if reader.tries_left == RECONNECT_TRIES {
             let note = "lost connection to the coordinator; reconnecting";

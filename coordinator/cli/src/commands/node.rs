@@ -25,13 +25,13 @@ pub async fn list(session: &Session<'_>, args: NodesArgs) -> Outcome<Exit> {
     let on_terminal = session.streams.out_style(false).is_terminal() && format == Format::Table;
     let limit = args.limit.limit.or(on_terminal.then_some(MAX_ROWS as u32));
     let filtered = args.limit.limit.is_some() || request != ListNodesRequest::default();
-    let mut response = paging::all(api, Client::list_nodes, &request, limit, filtered).await?;
+    let mut response = paging::all(api, Client::list_nodes, &request, limit).await?;
     if !response.next_page_token.is_empty() && args.limit.limit.is_none() && args.state.is_none() {
         let lost = ListNodesRequest {
             state: word(Some(NodeState::Lost)),
             ..request
         };
-        let lost = paging::all(api, Client::list_nodes, &lost, limit, true).await?;
+        let lost = paging::all(api, Client::list_nodes, &lost, limit).await?;
         response = prioritize(lost, response);
     }
     paging::show(session.streams, format, filtered, &response)

@@ -1,6 +1,6 @@
 //! `quorate operation`.
 
-use super::{Session, explain_version};
+use super::Session;
 use crate::args::OperationCommand;
 use crate::connect::Client;
 use crate::exit::Exit;
@@ -22,8 +22,7 @@ pub async fn run(session: &Session<'_>, command: OperationCommand) -> Outcome<Ex
         }
         OperationCommand::Show { id, output } => {
             let request = ShowOperationRequest { id };
-            let response = api.call(Client::show_operation, request).await;
-            let response = response.map_err(explain_version("operation show"))?;
+            let response = api.call(Client::show_operation, request).await?;
             show(session.streams, output.output, &response)
         }
         OperationCommand::Watch { id, watch } => {

@@ -31,10 +31,10 @@ pub async fn run(session: &Session<'_>, args: RecoverArgs) -> Outcome<Exit> {
         snapshot: args.snapshot.unwrap_or_default(),
     };
     let plan = api.long(Client::plan_recovery, request.clone()).await?;
-    // An earlier coordinator ignores the address, and would plan an ordinary recovery.
+    // A recovery that has begun goes on without the address.
     if args.address.is_some() && plan.previous_address.is_empty() {
         let what = "the coordinator does not plan to change the address";
-        let next = "upgrade it to 0.5.0 or later, or let a recovery that has begun finish first";
+        let next = "let the recovery that has begun finish first";
         return Err(Problem::new(Code::InvalidAddress, what).next(next).into());
     }
     let change = Change::planned(api, &args.plan);

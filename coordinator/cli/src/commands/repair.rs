@@ -6,7 +6,7 @@ use crate::args::RepairArgs;
 use crate::connect::Client;
 use crate::exit::Exit;
 use crate::failure::Outcome;
-use quorate_proto::v1::{ApplyResponse, CheckName, RepairRequest};
+use quorate_proto::v1::{ApplyResponse, RepairRequest};
 use quorate_text::clean;
 
 /// Exits with 3 if only findings without a repair remain.
@@ -16,14 +16,9 @@ pub async fn run(session: &Session<'_>, args: RepairArgs) -> Outcome<Exit> {
         cluster: resolve_cluster(api, args.cluster.cluster).await?,
         checks: args.checks,
         nodes: args.node,
+        rebuild_member: args.rebuild_member.unwrap_or_default(),
         ..RepairRequest::default()
     };
-    if let Some(node) = args.rebuild_member {
-        // An older coordinator ignores the field, and must not repair everything instead.
-        (request.checks, request.nodes) =
-            (vec![CheckName::EtcdMember.to_string()], vec![node.clone()]);
-        request.rebuild_member = node;
-    }
     let mut change = Change::planned(api, &args.plan);
     // The coordinator may be running a repair by itself.
     let plan = loop {

@@ -4,7 +4,7 @@ mod examine;
 
 use super::archives::{self, Parts};
 use super::restore_points::{self, Wanted};
-use super::{Session, download, explain_version, resolve_cluster};
+use super::{Session, download, resolve_cluster};
 use crate::args::{BackupsCommand, SnapshotCommand, SourceArgs};
 use crate::connect::{Api, Client};
 use crate::exit::Exit;
@@ -180,8 +180,7 @@ async fn verify(
     };
     let response = api
         .within(VERIFY_TIMEOUT, Client::verify_snapshot, request)
-        .await;
-    let response = response.map_err(explain_version("snapshot verify"))?;
+        .await?;
     if let Some(report) = backup.as_mut().filter(|_| decrypts) {
         let decryption = response.decryption.iter();
         report

@@ -28,7 +28,7 @@ pub async fn fetch(api: &Api<'_>, cluster: &str) -> Outcome<StatusResponse> {
         cluster: cluster.to_owned(),
         ..StatusRequest::default()
     };
-    paging::all(api, Client::status, &request, None, false).await
+    paging::all(api, Client::status, &request, None).await
 }
 
 pub async fn check(session: &Session<'_>, args: CheckArgs) -> Outcome<Exit> {

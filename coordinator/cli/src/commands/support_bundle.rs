@@ -1,6 +1,6 @@
 //! `quorate support-bundle`.
 
-use super::{Session, download, explain_version};
+use super::{Session, download};
 use crate::args::SupportBundleArgs;
 use crate::connect::Client;
 use crate::exit::Exit;
@@ -31,8 +31,7 @@ pub async fn run(session: &Session<'_>, args: SupportBundleArgs) -> Outcome<Exit
         cluster: args.cluster.name().unwrap_or_default(),
         nodes: args.nodes,
     };
-    let chunks = api.within(TIMEOUT, Client::support_bundle, request).await;
-    let chunks = chunks.map_err(explain_version("support-bundle"))?;
+    let chunks = api.within(TIMEOUT, Client::support_bundle, request).await?;
     let mut size = 0;
     download(chunks, &mut file, |data| size += data.len() as u64).await?;
     file.commit()?;

@@ -1,6 +1,6 @@
 //! `quorate token`.
 
-use super::{Session, too_old};
+use super::Session;
 use crate::args::{CreateTokenArgs, TokenCommand, TokensArgs};
 use crate::connect::Client;
 use crate::exit::Exit;
@@ -38,7 +38,7 @@ async fn list(session: &Session<'_>, args: TokensArgs) -> Outcome<Exit> {
     };
     let limit = args.limit.limit;
     let filtered = limit.is_some() || args.state.is_some() || args.node.is_some();
-    let response = paging::all(api, Client::list_tokens, &request, limit, filtered).await?;
+    let response = paging::all(api, Client::list_tokens, &request, limit).await?;
     paging::show(session.streams, args.output.output, filtered, &response)
 }
 
@@ -135,15 +135,7 @@ async fn create(session: &Session<'_>, args: CreateTokenArgs) -> Outcome<Exit> {
 
 /// What was asked for and the coordinator has not provided.
 fn unmet(args: &CreateTokenArgs, response: &CreateTokenResponse) -> Option<Failure> {
-    if args.push.is_some() && response.registry.is_empty() {
-        return Some(too_old("token create --push"));
-    }
     let installs = args.install || args.cloud_init;
-    if response.count == 0 && (installs || args.count > 1 || args.cluster.is_some()) {
-        return Some(too_old(
-            "token create --count, --cluster, --install or --cloud-init",
-        ));
-    }
     let problem = Problem::new(
         Code::MissingArtifact,
         "the artifacts have no quorate-agent package",

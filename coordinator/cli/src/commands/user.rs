@@ -36,7 +36,7 @@ pub async fn run(session: &Session<'_>, command: UserCommand) -> Outcome<Exit> {
         UserCommand::List(args) => {
             let api = &session.open().await?;
             let all = ListCertificatesRequest::default();
-            let issued = paging::all(api, Client::list_certificates, &all, None, false).await?;
+            let issued = paging::all(api, Client::list_certificates, &all, None).await?;
             let users = Users::of(&issued.certificates, clock::unix());
             show(api.streams, args.output, &users)
         }

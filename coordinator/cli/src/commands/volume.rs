@@ -3,7 +3,7 @@
 mod restore;
 
 use super::change::Change;
-use super::{Session, explain_version, resolve_cluster, restore_points};
+use super::{Session, resolve_cluster, restore_points};
 use crate::args::{DryRunArgs, PlacedClaimsArgs, VolumeCommand};
 use crate::connect::{Api, Client};
 use crate::exit::Exit;
@@ -24,12 +24,6 @@ const BACKUP_TIMEOUT: Duration = Duration::from_secs(7 * 24 * 3_600);
 const NARRATION_INTERVAL: Duration = Duration::from_secs(2);
 
 pub async fn run(session: &Session<'_>, command: VolumeCommand) -> Outcome<Exit> {
-    run_command(session, command)
-        .await
-        .map_err(explain_version("volume"))
-}
-
-async fn run_command(session: &Session<'_>, command: VolumeCommand) -> Outcome<Exit> {
     let streams = session.streams;
     match command {
         VolumeCommand::List { cluster, output } => {

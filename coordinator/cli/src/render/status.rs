@@ -231,7 +231,7 @@ fn stopped_since(then_ms: i64, style: &Style) -> String {
     format!("since {} ({ago})", rfc3339(then_ms))
 }
 
-/// How many machines can fail. An older coordinator only reports that for etcd.
+/// How many machines can fail.
 fn tolerance(etcd: &EtcdStatus, overall: Option<&Availability>) -> String {
     match (etcd.known, u32::try_from(etcd.failure_tolerance)) {
         (false, _) => "failure tolerance unknown".to_owned(),

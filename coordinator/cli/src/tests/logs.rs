@@ -7,7 +7,7 @@ use quorate_proto::v1::LogComponent;
 #[tokio::test]
 async fn lines_are_escaped_and_a_follower_resumes_at_the_cursor() {
     let cli = Harness::new().await;
-    let mut session = connect(&cli.env, &cli.env.node("n1").await, true).await;
+    let mut session = connect(&cli.env, &cli.env.node("n1").await).await;
     let (output, query) = tokio::join!(cli.run(0, "logs n1"), reply(&mut session, "a\x1b[2J"));
     assert_eq!(output.out, "1970-01-01T00:00:00Z a\\u{1b}[2J\n");
     assert_eq!((query.component(), query.tail), (LogComponent::Agent, 200));

@@ -2,7 +2,6 @@
 
 use super::harness::*;
 use crate::args::Format;
-use crate::commands::explain_version;
 use crate::connect::{Api, Client};
 use crate::watch::status::draw;
 use crate::{fixtures, paging};
@@ -40,11 +39,11 @@ async fn pipe_gets_every_node_and_terminal_gets_a_few_with_the_lost_first() {
 }
 
 #[tokio::test]
-async fn pages_are_fetched_up_to_the_limit_and_an_old_coordinator_is_reported() {
+async fn pages_are_fetched_up_to_the_limit() {
     let cli = Harness::new().await;
     let (streams, _) = cli.streams("");
     let api = Api::open(&streams, cli.context.clone()).await.unwrap();
-    let fetch = async |limit: Option<u32>, counts: Option<NodeCounts>| {
+    let fetch = async |limit: Option<u32>| {
         let page = async |_: &mut Client, request: ListNodesRequest| {
             let after = request.page_token.parse().unwrap_or(0);
             let end = 250.min(after + request.page_size.min(100) as usize);
@@ -55,23 +54,15 @@ async fn pages_are_fetched_up_to_the_limit_and_an_old_coordinator_is_reported() 
                 } else {
                     String::new()
                 },
-                counts,
+                counts: None,
             }))
         };
         let request = ListNodesRequest::default();
-        let all = paging::all(&api, page, &request, limit, limit.is_some()).await;
+        let all = paging::all(&api, page, &request, limit).await;
         all.map(|it| it.nodes.len())
     };
-    assert_eq!(fetch(None, None).await.unwrap(), 250);
-    assert_eq!(
-        fetch(Some(150), Some(NodeCounts::default())).await.unwrap(),
-        150
-    );
-    // An old coordinator ignores filters and sends no counts, and denies the calls that it does not know.
-    let unfiltered = fetch(Some(150), None).await.unwrap_err();
-    assert_contains(&unfiltered.problems[0].cause, "older than this client");
-    let denied = explain_version("logs")(Problem::new(Code::DeniedMethod, "no").into());
-    assert_contains(&denied.problems[0].what, "too old for `quorate logs`");
+    assert_eq!(fetch(None).await.unwrap(), 250);
+    assert_eq!(fetch(Some(150)).await.unwrap(), 150);
 }
 
 #[tokio::test]

@@ -195,7 +195,7 @@ impl Application {
         let running = agents
             .iter()
             .filter(|agent| agent.connected)
-            .filter_map(|agent| agent.package_version());
+            .filter_map(|agent| Some(agent.installed()?.version));
         let running = Vec::from_iter(running.chain([PACKAGE_VERSION.as_str()]));
         let quorate = quorate_version(release)
             .filter(|new| is_new && running.iter().any(|own| is_older(own, new)));

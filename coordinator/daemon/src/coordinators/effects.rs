@@ -7,7 +7,6 @@ use quorate_engine::shared::machines::Machines;
 use quorate_pki::KeyRequest;
 use quorate_planner::coordinators::{CoordinatorFacts, CoordinatorStep};
 use quorate_proto::coordinators::*;
-use quorate_proto::limits::AGENT_PACKAGE;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::*;
 use quorate_setup::VERSION;
@@ -88,8 +87,9 @@ impl Machines for Coordinators {
             }
             CoordinatorStep::ShareKey | CoordinatorStep::ReplaceKey => self.rewrap(step).await,
             CoordinatorStep::RenewContext(_) => self.renew_context(step, &member()?).await,
-            CoordinatorStep::Upgrade(node) => self.install(&record, node, PACKAGE).await,
-            CoordinatorStep::UpgradeAgent(node) => self.install(&record, node, AGENT_PACKAGE).await,
+            CoordinatorStep::Upgrade(node) => self.install(&record, node).await,
+            // The engine runs these itself.
+            CoordinatorStep::UpgradeAgent { .. } | CoordinatorStep::AwaitAgent(_) => Ok(()),
             CoordinatorStep::HandOver => self.hand_over().await,
             CoordinatorStep::MoveToDisk => self.move_to_disk().await,
             CoordinatorStep::Dissolve => {

@@ -1,20 +1,15 @@
 //! Admits an upgrade of quorate itself, and has its facts and effects.
 
 use super::Coordinators;
-use quorate_artifacts::closure;
+use quorate_engine::api::coordinators::START;
 use quorate_planner::coordinators::{self as planner, CoordinatorFacts, Release, Request};
 use quorate_proto::coordinators::{NODE_SUFFIX, PACKAGE, is_older};
-use quorate_proto::v1::order::Action;
-use quorate_proto::v1::{ApplyResponse, Code, Install, Problem, UpgradeQuorateRequest};
-use quorate_setup::coordinators::has_not_started;
+use quorate_proto::v1::{ApplyResponse, Code, Problem, UpgradeQuorateRequest};
 use quorate_setup::coordinators::local::PACKAGE_VERSION;
 use quorate_setup::coordinators::record::Record;
 use quorate_state::OperationKind;
 use quorate_store::{Key, Transaction};
-use std::time::Duration;
 
-/// How long each of a step's attempts waits for the new program to report.
-const START: Duration = Duration::from_secs(15);
 /// The leader may win the election again by chance.
 const MAX_HAND_OVERS: u32 = 3;
 
@@ -37,8 +32,8 @@ impl Coordinators {
             agent.connected
                 && !node.ends_with(NODE_SUFFIX)
                 && agent
-                    .package_version()
-                    .is_some_and(|own| is_older(own, &version))
+                    .installed()
+                    .is_some_and(|own| is_older(own.version, &version))
         });
         let release = match facts.request.take() {
             Some(Request::Upgrade(running)) if running.version == version => running,
@@ -50,14 +45,14 @@ impl Coordinators {
         };
         (facts.request, facts.is_cancelled) = (Some(Request::Upgrade(release.clone())), false);
         self.add_upgrade_facts(&record, &mut facts);
-        if planner::next(&facts).is_done {
+        if release.agents.is_empty() && planner::next(&facts).is_done {
             return Ok(ApplyResponse {
                 operation: String::new(),
                 nothing_to_do: true,
             });
         }
         for node in &facts.old_coordinators {
-            self.install_order(&release, node, PACKAGE)?;
+            self.engine.check_upgrade(node, &release)?;
         }
         let kind = OperationKind::CoordinatorUpgrade;
         let afresh = Transaction::new().put(hand_overs(), &0);
@@ -83,86 +78,13 @@ impl Coordinators {
         let all = standbys.chain([(facts.own.clone(), PACKAGE_VERSION.clone())]);
         let old = all.filter_map(|(node, version)| is_old(&version).then_some(node));
         facts.old_coordinators = old.collect();
-        let agents = release
-            .agents
-            .iter()
-            .filter_map(|node| self.engine.agent(node));
-        let old = agents.filter(|agent| is_old(agent.package_version().unwrap_or_default()));
-        facts.old_agents = Vec::from_iter(old.map(|agent| {
-            let reports = agent.connected && agent.host().is_some();
-            (agent.name, reports)
-        }));
     }
 
-    /// Returns the node's ID with an order that older agents understand too. It has only files that the admin has named.
-    fn install_order(
-        &self,
-        release: &Release,
-        node: &str,
-        package: &str,
-    ) -> Result<(String, Install), Problem> {
-        let agent = self
-            .engine
-            .agent(node)
-            .filter(|agent| agent.connected)
-            .unwrap_or_default();
-        let Some(markers) = agent
-            .report
-            .as_ref()
-            .and_then(|report| report.markers.as_ref())
-        else {
-            return Err(Problem::new(
-                Code::RefusedUnreachable,
-                format!("no agent is connected that could upgrade {package}"),
-            )
-            .at(node)
-            .next(format!(
-                "enroll the machine or start its agent; or, on it: apt install ./{package}_*.deb"
-            )));
-        };
-        let mut given = self.artifacts.list()?;
-        let architecture = agent.platform().architecture;
-        given.retain(|artifact| release.digests.contains(&artifact.digest));
-        let artifacts = closure(
-            &[format!("{package}={}", release.version)],
-            &given,
-            &architecture,
-        )
-        .debs;
-        if artifacts.is_empty() {
-            return Err(Problem::new(
-                Code::RefusedMissingPackage,
-                format!("the upgrade has no {package} package for {architecture}"),
-            )
-            .at(node)
-            .next("repeat the command with the packages of every architecture"));
-        }
-        let install = Install {
-            packages_digest: markers.packages.clone(),
-            packages: vec![package.to_owned()],
-            artifacts,
-            packages_only: true,
-            ..Install::default()
-        };
-        Ok((agent.node_id.clone(), install))
-    }
-
-    /// The step is given up as soon as the new program reports, so it has failed if it gets to its end.
-    pub(super) async fn install(
-        &self,
-        record: &Record,
-        node: &str,
-        package: &str,
-    ) -> Result<(), Problem> {
+    pub(super) async fn install(&self, record: &Record, node: &str) -> Result<(), Problem> {
         let Some(Request::Upgrade(release)) = self.facts(record)?.request else {
             return Ok(());
         };
-        let (id, install) = self.install_order(&release, node, package)?;
-        self.engine
-            .order_machine(node, &id, Action::Install(install), Default::default())
-            .await?;
-        tokio::time::sleep(START).await;
-        Err(has_not_started(node, package, &release.version))
+        self.engine.upgrade_coordinator(node, &release).await
     }
 
     pub(super) async fn hand_over(&self) -> Result<(), Problem> {

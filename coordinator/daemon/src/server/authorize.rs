@@ -5,6 +5,7 @@ use super::status::{to_status, unknown_method};
 use quorate_access::auth::Auth;
 use quorate_access::epoch::Epoch;
 use quorate_pki::Role;
+use quorate_proto::frozen;
 use quorate_proto::v1::{Code, Problem};
 use quorate_system::instruments;
 use std::pin::Pin;
@@ -176,6 +177,20 @@ pub fn may_call(role: Role, method: &str) -> bool {
     rule(&format!("{OPERATOR}{method}")).is_some_and(|it| it.admits(Some(role)))
 }
 
+/// Refuses a command line of another version, unless it upgrades. One of 0.5.0 or earlier names no version.
+fn check_version(request: &http::Request<Body>) -> Result<(), Problem> {
+    let Some(method) = request.uri().path().strip_prefix(OPERATOR) else {
+        return Ok(());
+    };
+    let header = request.headers().get(http::header::USER_AGENT);
+    let products = header.and_then(|it| it.to_str().ok()).unwrap_or_default();
+    let is_same = products.split(' ').any(|it| it == frozen::USER_AGENT);
+    match is_same || frozen::OPERATOR_METHODS.contains(&method) {
+        true => Ok(()),
+        false => Err(frozen::other_command_line(frozen::VERSION)),
+    }
+}
+
 /// The error for a certificate that expired or was revoked after the connection was opened.
 fn stale_certificate(caller: &Caller, code: Code, what: &str) -> Problem {
     let next = match caller.identity.role {
@@ -228,6 +243,7 @@ impl<S> Authorized<S> {
             }
         }
         if allowed.admits(caller.map(|caller| caller.identity.role)) {
+            check_version(request)?;
             return match self.epoch.refusal() {
                 Some(refusal) if needs_current_epoch(path, allowed) => Err(refusal),
                 Some(_) | None => Ok(()),
@@ -305,6 +321,23 @@ pub(crate) mod tests {
         }
         assert!(methods.len() > 20, "the descriptor lists the services");
         methods
+    }
+
+    #[test]
+    fn a_command_line_of_another_version_can_only_upgrade() {
+        let same = format!("{} tonic/0.14.0", frozen::USER_AGENT);
+        for (user_agent, path, is_admitted) in [
+            (same.as_str(), "Operator/Apply", true),
+            ("quorate/99.0.0 tonic/0.14.0", "Operator/Apply", false),
+            ("tonic/0.14.0", "Operator/Status", false),
+            ("tonic/0.14.0", "Operator/UpgradeQuorate", true),
+            ("tonic/0.14.0", "Agent/Session", true),
+        ] {
+            let request = http::Request::post(format!("/quorate.v1.{path}"));
+            let request = request.header(http::header::USER_AGENT, user_agent);
+            let checked = check_version(&request.body(Body::empty()).unwrap());
+            assert_eq!(checked.is_ok(), is_admitted, "{user_agent} {path}");
+        }
     }
 
     #[test]

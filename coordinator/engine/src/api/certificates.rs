@@ -36,7 +36,6 @@ impl Engine {
                     return Ok(ShowCertificatesResponse {
                         certificates,
                         next_page_token: last,
-                        chosen: true,
                     });
                 }
                 let Some(agent) = self.shared.agents.get(name) else {
@@ -50,7 +49,6 @@ impl Engine {
         Ok(ShowCertificatesResponse {
             certificates,
             next_page_token: String::new(),
-            chosen: true,
         })
     }
 }

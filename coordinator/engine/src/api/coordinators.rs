@@ -1,7 +1,10 @@
 //! What the engine does for several coordinators. Their etcd is a cluster like any other, which only the coordinator itself changes.
 
+pub use crate::execute::own_packages::START;
+
 use super::Engine;
 use crate::agents::AgentState;
+use crate::execute::own_packages::{self, ORDER_SECONDS};
 use crate::execute::query;
 use crate::observe::Observation;
 use crate::operations::key_holders::check_artifacts;
@@ -10,9 +13,9 @@ use crate::reconcile::cluster;
 use crate::shared::CoordinatorsStatus;
 use crate::shared::machines::{Failure, Leader, Machines};
 use prost::Message;
-use quorate_planner::coordinators::{CoordinatorFacts, CoordinatorStep, Request};
+use quorate_planner::coordinators::{CoordinatorFacts, CoordinatorStep, Release, Request};
 use quorate_planner::health;
-use quorate_proto::coordinators::CLUSTER;
+use quorate_proto::coordinators::{CLUSTER, PACKAGE};
 use quorate_proto::ports::EtcdPorts;
 use quorate_proto::sync::lock;
 use quorate_proto::v1::order::Action;
@@ -24,8 +27,6 @@ use serde_json::json;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Allows for installing a package over a slow link.
-const ORDER_SECONDS: u32 = 600;
 const POLL: std::time::Duration = std::time::Duration::from_millis(200);
 
 #[derive(Clone, Debug, Default)]
@@ -108,23 +109,12 @@ impl Engine {
                 Problem::new(Code::MissingNode, "the machine is no longer enrolled").at(node),
             );
         }
-        if self.shared.cluster_of(node).is_none() {
-            if let Action::PrepareCoordinator(order) = &action {
-                check_artifacts(node, order.package.iter().chain(&order.etcd))?;
-            } else if let Action::Install(order) = &action {
-                check_artifacts(node, &order.artifacts)?;
-            }
+        if let Action::PrepareCoordinator(order) = &action
+            && self.shared.cluster_of(node).is_none()
+        {
+            check_artifacts(node, order.package.iter().chain(&order.etcd))?;
         }
-        // Agents require both settings of an installation, although one of packages uses neither.
-        let installs = matches!(action, Action::Install(_));
-        let order = Order {
-            cluster: installs.then(ClusterConfig::default),
-            node: installs.then(|| NodeConfig {
-                name: node.to_owned(),
-                ..NodeConfig::default()
-            }),
-            ..self.shared.order(ORDER_SECONDS, action)
-        };
+        let order = self.shared.order(ORDER_SECONDS, action);
         let sealed = JoinMaterial {
             files,
             ..JoinMaterial::default()
@@ -132,6 +122,15 @@ impl Engine {
         .encode_to_vec();
         let done = self.shared.query_with_secrets(node, order, sealed).await?;
         query::succeeded(done.result.unwrap_or_default()).map(drop)
+    }
+
+    /// Whether [`Engine::upgrade_coordinator`] could order the installation now.
+    pub fn check_upgrade(&self, node: &str, release: &Release) -> Result<(), Problem> {
+        own_packages::order(&self.shared, node, PACKAGE, release).map(drop)
+    }
+
+    pub async fn upgrade_coordinator(&self, node: &str, release: &Release) -> Result<(), Problem> {
+        own_packages::install(&self.shared, node, PACKAGE, release).await
     }
 
     pub fn etcd_cluster(&self) -> Result<Option<EtcdCluster>, Problem> {

@@ -6,7 +6,7 @@ use crate::agents::AgentStates;
 use crate::controllers::joins;
 use crate::execute::snapshots;
 use crate::observe::{
-    availability, balancers, components, facts_from, isolation, pace, storage, versions,
+    availability, balancers, components, facts_from, isolation, old_agents, pace, storage, versions,
 };
 use crate::operations;
 use crate::shared::Shared;
@@ -95,6 +95,7 @@ impl<'a> Gathered<'a> {
             is_endpoint_virtual: layout::host(self.desired, &self.around.resolved)
                 == Host::VirtualIp,
             reports: reports.collect(),
+            other_versions: old_agents::other_versions(self.shared, agents),
             node_objects: components::node_objects(record, agents, self.now),
             seen_on_nodes: components::node_findings(record, agents, self.now),
             balancers: &self.balancers,

@@ -60,8 +60,6 @@ pub struct Watch {
     lines: broadcast::Receiver<Line>,
     /// The state that was last sent.
     reported: State,
-    /// Whether each event includes all nodes, as older CLIs expect.
-    all_nodes: bool,
 }
 
 impl Channel {
@@ -74,14 +72,13 @@ impl Channel {
 }
 
 impl OperationEvents {
-    pub fn watch(&self, operation: &str, all_nodes: bool) -> Watch {
+    pub fn watch(&self, operation: &str) -> Watch {
         let mut all = lock(&self.channels);
         let channel = all.entry(operation.to_owned()).or_insert_with(Channel::new);
         Watch {
             state: channel.state.subscribe(),
             lines: channel.lines.subscribe(),
             reported: State::default(),
-            all_nodes,
         }
     }
 
@@ -205,7 +202,7 @@ impl Watch {
         }
         let if_new = |name| {
             let now = self.reported.of(name)?;
-            (self.all_nodes || reported.of(name) != Some(now)).then(|| wire(name, now))
+            (reported.of(name) != Some(now)).then(|| wire(name, now))
         };
         OperationEvent {
             operation: self.reported.operation.clone(),
@@ -259,7 +256,7 @@ mod tests {
         let publisher = OperationEvents::default();
         publisher.state(&info("running"), nodes(10_000, &[]));
         let (to, mut reported) = mpsc::channel(1);
-        let task = tokio::spawn(publisher.watch("o", false).stream_to(info("running"), to));
+        let task = tokio::spawn(publisher.watch("o").stream_to(info("running"), to));
         let first = reported.recv().await.unwrap().unwrap();
         assert_eq!(first.nodes.len(), 10_000, "a late watcher gets all nodes");
         publisher.state(&info("running"), nodes(10_000, &[7]));
@@ -278,20 +275,6 @@ mod tests {
         task.await.unwrap();
     }
 
-    /// An older CLI shows only the nodes in the latest event.
-    #[tokio::test]
-    async fn an_older_cli_gets_all_nodes_in_each_event() {
-        let publisher = OperationEvents::default();
-        publisher.state(&info("running"), nodes(50, &[]));
-        let (to, mut reported) = mpsc::channel(1);
-        tokio::spawn(publisher.watch("o", true).stream_to(info("running"), to));
-        for joins in [&[][..], &[7], &[7, 8]] {
-            publisher.state(&info("running"), nodes(50, joins));
-            let event = reported.recv().await.unwrap().unwrap();
-            assert_eq!(event.nodes.len(), 50);
-        }
-    }
-
     /// The record is written before watchers are notified.
     #[tokio::test]
     async fn an_end_that_is_only_in_the_record_is_reported() {
@@ -302,7 +285,7 @@ mod tests {
             ..info("done")
         };
         let (to, mut reported) = mpsc::channel(1);
-        let watch = publisher.watch("o", false);
+        let watch = publisher.watch("o");
         publisher.end("o");
         watch.stream_to(ended.clone(), to).await;
         let event = reported.recv().await.unwrap().unwrap();
@@ -313,7 +296,7 @@ mod tests {
     async fn a_slow_watcher_gets_merged_events() {
         let publisher = OperationEvents::default();
         let (to, mut reported) = mpsc::channel(1);
-        let task = tokio::spawn(publisher.watch("o", false).stream_to(info("running"), to));
+        let task = tokio::spawn(publisher.watch("o").stream_to(info("running"), to));
         for n in 0..2 * LINES {
             publisher.state(&info("running"), nodes(50, &[n % 50]));
             publisher.line("o", "w1", "x".to_owned());

@@ -3,6 +3,7 @@
 use super::interrupt::Interrupts;
 use super::loop_state::LoopState;
 use super::orders::sealed;
+use crate::agents::AgentState;
 use crate::observe::View;
 use quorate_proto::v1::{Order, Problem};
 use quorate_state::OrderRecord;
@@ -55,10 +56,12 @@ pub fn send(cx: &mut LoopState, node: &str, order: &Order, sealed: Vec<u8>) {
     }
 }
 
-/// Resends undelivered orders in one pass, because thousands of agents may reconnect at once. Disconnected agents get theirs on reconnect.
+/// Resends undelivered orders in one pass, because thousands of agents may reconnect at once. An agent that is disconnected or has another
+/// version gets its orders in its next session.
 pub fn redeliver(cx: &mut LoopState, view: &View, interrupts: &mut Interrupts) {
     let mut owed = std::mem::take(&mut cx.undelivered);
-    owed.retain(|node| view.agents.get(node).is_some_and(|it| it.connected));
+    let takes_orders = |agent: &AgentState| agent.connected && !agent.is_other_version();
+    owed.retain(|node| view.agents.get(node).is_some_and(takes_orders));
     for pending in view.pending.values().filter(|it| owed.contains(&it.on)) {
         interrupts.sent.remove(&pending.order.id);
         // Agents refuse orders from an earlier epoch. The stored order is unchanged.

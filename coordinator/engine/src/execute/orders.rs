@@ -264,7 +264,6 @@ impl<'a> OrderBuilder<'a> {
             Step::JoinWorker { node, .. } => Action::JoinWorker(JoinWorker {
                 digest: digest(node),
             }),
-            Step::UpgradeAgent { node } => self.upgrade_agent(spec.node(&node.0)?)?,
             Step::ApplyManifests { via } => self.addons(via, desired.manifests.clone()?.0, None)?,
             Step::UploadConfig { .. } => Action::UploadConfig(UploadConfig {
                 previous_documents: self.record.uploaded_documents.clone()?,

@@ -150,6 +150,7 @@ fn node_facts(sources: &Sources<'_>, name: &NodeName, agent: Option<&AgentState>
         connected: agent.connected && is_fresh(sources, agent, agent.last_seen_ms),
         last_seen: Time(agent.last_seen_ms.max(sources.started_ms)),
         seen_since_start: agent.last_seen_ms >= sources.started_ms,
+        is_other_version: agent.is_other_version(),
         preflight_fatal: preflight_fatal(sources, name),
         ..NodeFacts::default()
     };
@@ -170,9 +171,6 @@ fn node_facts(sources: &Sources<'_>, name: &NodeName, agent: Option<&AgentState>
     let boot_id = agent.host().map(|it| &it.boot_id);
     let boot_id = boot_id.filter(|it| !it.is_empty());
     facts.boot_id = boot_id.cloned().map_or(Observed::Unknown, Observed::Known);
-    facts.agent_package = agent
-        .package_version()
-        .map_or(Observed::Unknown, |it| Observed::Known(it.to_owned()));
     facts.markers = Observed::Known(markers);
     facts.endpoint = endpoint::endpoint(report, sources.desired.node_local);
     facts.oldest_issue_unix = endpoint::oldest_issue(report);

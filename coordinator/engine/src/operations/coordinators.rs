@@ -3,6 +3,7 @@
 use super::admission;
 use crate::events::operation::Nodes;
 use crate::execute::completion;
+use crate::observe::old_agents;
 use crate::shared::Shared;
 use quorate_planner::coordinators::{self, CoordinatorFacts, Request};
 use quorate_proto::coordinators::CLUSTER;
@@ -86,7 +87,12 @@ pub async fn begin(
     }
     let operation = admission::new(shared, caller, kind, CLUSTER);
     let id = operation.id.clone();
-    let transaction = audited(&id)
+    let mut transaction = audited(&id);
+    // A person who asks for an upgrade goes on without the agents that have not come back from the last one.
+    if request.release().is_some() {
+        transaction = transaction.delete(old_agents::begun_key());
+    }
+    let transaction = transaction
         .put(Key::operation(&id), &operation)
         .put(key(), &Latest { id, request });
     shared.commit(transaction).await?;
@@ -130,11 +136,12 @@ pub async fn cancel(
         return Ok(None);
     };
     let _turn = shared.leader.turn.lock().await;
-    let Some((mut operation, _)) = running(shared)?.filter(|(operation, _)| operation.id == id)
+    let Some((mut operation, request)) =
+        running(shared)?.filter(|(operation, _)| operation.id == id)
     else {
         return Ok(None);
     };
-    if !caller.starts_with("admin/") {
+    if !caller.starts_with("admin/") && !matches!(request, Request::UpgradeAgents { .. }) {
         return Err(Problem::new(
             Code::DeniedRole,
             "only an admin can cancel an operation on the coordinators",

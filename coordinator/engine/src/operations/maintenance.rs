@@ -1,7 +1,6 @@
-//! `quorate node reboot`, `node patch`, `node drain`, `node uncordon` and `node upgrade-agent`.
+//! `quorate node reboot`, `node patch`, `node drain` and `node uncordon`.
 
 pub mod admit;
-mod agents;
 pub mod describe;
 #[cfg(test)]
 mod tests;
@@ -32,10 +31,6 @@ impl Operation for NodeMaintenance {
     }
 
     fn on_failure(&self, _view: &View) -> OnFailure {
-        if self.action == Maintenance::UpgradeAgent {
-            let hint = "the later nodes keep their agents; if one stays disconnected, see journalctl -u quorate-agent on its machine";
-            return OnFailure::DiscardWithHint(hint.to_owned());
-        }
         let nodes = self
             .current()
             .iter()
@@ -129,7 +124,6 @@ impl Operation for NodeMaintenance {
             (StepKind::InstallPatches, MaintenanceStage::Patched),
             (StepKind::Reboot, MaintenanceStage::Rebooting),
             (StepKind::Uncordon, MaintenanceStage::Uncordoned),
-            (StepKind::UpgradeAgent, MaintenanceStage::AgentInstalled),
         ];
         let (_, stage) = stages.into_iter().find(|(step, _)| *step == order.step)?;
         let mut updated = self.clone();

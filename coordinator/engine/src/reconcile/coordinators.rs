@@ -1,16 +1,19 @@
-//! The part of a round that advances the operation on the coordinators. It follows the round of their etcd, in the same loop.
+//! The part of a round that advances the operation on the coordinators, and upgrades agents. It follows the round of their etcd, in the same loop.
 
+use crate::controllers::agents;
 use crate::events::operation::Nodes;
+use crate::execute::own_packages;
+use crate::observe::old_agents;
 use crate::operations::coordinators::{begin, end, observe};
 use crate::shared::Shared;
 use crate::shared::machines::{Failure, Machines};
 use quorate_planner::coordinators::{
-    CoordinatorDecision, CoordinatorFacts, CoordinatorStep, Request, backoff_ms,
+    CoordinatorDecision, CoordinatorFacts, CoordinatorStep, Release, Request, backoff_ms,
 };
 use quorate_planner::model::{MAX_ATTEMPTS, NodeName, Phase, Time};
 use quorate_planner::operations::shutdown::BOOT_DEADLINE_MS;
 use quorate_planner::progress::Progress;
-use quorate_proto::limits::{ACTIVE_REPORT_MS, WATCHED_IDLE_REPORT_MS};
+use quorate_proto::limits::{ACTIVE_REPORT_MS, AGENT_PACKAGE, WATCHED_IDLE_REPORT_MS};
 use quorate_proto::sync::lock;
 use quorate_proto::v1::Problem;
 use quorate_state::history::{self, StepEntry};
@@ -41,7 +44,7 @@ struct Reported {
 impl CoordinatorSteps {
     /// The time until the next round. The reports of standbys wake no loop.
     pub fn pause(&self) -> Duration {
-        let pause_ms = match self.is_idle {
+        let pause_ms = match self.is_idle && self.running.is_empty() {
             true => WATCHED_IDLE_REPORT_MS,
             false => ACTIVE_REPORT_MS,
         };
@@ -58,6 +61,7 @@ impl CoordinatorSteps {
         let turn = shared.leader.turn.lock().await;
         let mut facts = machines.observe()?;
         let operation = observe(shared, &mut facts)?;
+        facts.old_agents = old_agents::observe(shared, &facts)?;
         let decision = machines.decide(&facts);
         self.is_idle = decision.is_done && facts.members.is_empty() && facts.departed.is_empty();
         self.drop_unwanted_steps(shared, &decision);
@@ -89,14 +93,24 @@ impl CoordinatorSteps {
                 operation.id
             }
         };
+        agents::record(shared, &facts, &decision.steps).await?;
         drop(turn);
+        let release = facts.request.as_ref().and_then(Request::release);
         for step in decision.steps {
             if self.running.contains_key(&step) || backs_off(shared, &step) {
                 continue;
             }
             let node = step.node().unwrap_or(&facts.own).to_owned();
-            // A clean-up belongs to no operation.
-            let operation = match matches!(step, CoordinatorStep::CleanUp(_)) {
+            // These steps belong to no operation.
+            let is_apart = matches!(
+                step,
+                CoordinatorStep::CleanUp(_)
+                    | CoordinatorStep::UpgradeAgent {
+                        is_asked: false,
+                        ..
+                    }
+            );
+            let operation = match is_apart {
                 true => String::new(),
                 false => id.clone(),
             };
@@ -106,6 +120,7 @@ impl CoordinatorSteps {
                 operation,
                 node,
                 step.clone(),
+                release.filter(|_| !is_apart).cloned(),
             );
             if step.waits() {
                 self.running.insert(step, self.tasks.spawn(attempt));
@@ -184,10 +199,18 @@ async fn attempt(
     operation: String,
     node: String,
     step: CoordinatorStep,
+    release: Option<Release>,
 ) -> StepEntry {
     tracing::info!(?step, %operation, "changing the coordinators");
     let started = shared.now();
-    let problem = machines.execute(&step).await.err();
+    let outcome = if let CoordinatorStep::UpgradeAgent { .. } = step {
+        agents::upgrade(&shared, &node, release).await
+    } else if let CoordinatorStep::AwaitAgent(_) = step {
+        own_packages::await_start(&node, AGENT_PACKAGE, &release.unwrap_or_default().version).await
+    } else {
+        machines.execute(&step).await
+    };
+    let problem = outcome.err();
     let description = step.description();
     let at = shared.now();
     let mut failures = lock(&shared.leader.failures);

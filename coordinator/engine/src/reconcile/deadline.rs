@@ -19,12 +19,17 @@ const CANCELLED_CHANGE_DEADLINE_MS: u64 = 60 * 1_000;
 pub struct ProgressDeadline {
     operation: Option<String>,
     since: Option<Time>,
+    /// How many agents of another version the last round had. Each upgrade is progress, because the operation may wait for all of them.
+    other_versions: usize,
 }
 
 impl ProgressDeadline {
     /// Whether the operation has stalled for too long. The usual limit is the time allowed for a machine to reboot.
     pub fn is_exceeded(&mut self, view: &View, round: &Round) -> bool {
-        let progressing = makes_progress(view, round);
+        let nodes = view.facts.nodes.values();
+        let other_versions = nodes.filter(|node| node.is_other_version).count();
+        let before = std::mem::replace(&mut self.other_versions, other_versions);
+        let progressing = other_versions < before || makes_progress(view, round);
         if self.operation != view.record.operation || progressing {
             self.operation.clone_from(&view.record.operation);
             self.since = None;

@@ -1,5 +1,6 @@
 //! The engine's interface to the coordinators' machines. It is a trait so that a simulation can replace them.
 
+use quorate_planner::coordinators::agents::AgentWait;
 use quorate_planner::coordinators::{self, CoordinatorDecision, CoordinatorFacts, CoordinatorStep};
 use quorate_planner::model::Time;
 use quorate_proto::sync::lock;
@@ -25,6 +26,8 @@ pub struct Leader {
     /// `None` until the daemon is assembled, and once it stops.
     pub machines: Mutex<Option<Arc<dyn Machines>>>,
     pub failures: Mutex<BTreeMap<CoordinatorStep, Failure>>,
+    /// What the upgrade of each old agent has waited for in the last round.
+    pub agent_waits: Mutex<BTreeMap<String, AgentWait>>,
     /// Held to begin, cancel or end an operation, from reading the facts to the commit.
     pub turn: tokio::sync::Mutex<()>,
 }
@@ -43,5 +46,13 @@ impl Leader {
 
     pub fn failure(&self, step: &CoordinatorStep) -> Option<Failure> {
         lock(&self.failures).get(step).cloned()
+    }
+
+    /// Why the last attempt to upgrade the node's agent has failed.
+    pub fn agent_failure(&self, node: &str) -> Option<Failure> {
+        [false, true].into_iter().find_map(|is_asked| {
+            let node = node.to_owned();
+            self.failure(&CoordinatorStep::UpgradeAgent { node, is_asked })
+        })
     }
 }

@@ -10,7 +10,7 @@ async fn watchers_see_an_activity_until_the_agent_stops_repeating_it() {
     let (world, _, engine) = unformed(&["n1"]);
     edit_node(&world, "n1", |it| it.hangs_at = Some("install"));
     let id = begin_apply(&engine, file(1, false)).await;
-    let request = WatchOperationRequest { id, changes: true };
+    let request = WatchOperationRequest { id };
     let events = engine.watch_operation(WHO, request).await;
     let events = events.expect("watched").timeout(Duration::from_secs(30));
     let events: Vec<_> = events.map_while(|it| it.ok()?.ok()).collect().await;

@@ -12,7 +12,7 @@ async fn a_connected_node_is_not_called_disconnected() {
     idle(true);
     sleep_secs(10).await;
     let id = begin_apply(&engine, file(1, false)).await;
-    let request = WatchOperationRequest { id, changes: true };
+    let request = WatchOperationRequest { id };
     let events = engine.watch_operation(WHO, request).await;
     let events = events.expect("watched").collect::<Vec<_>>();
     let (events, ()) = tokio::join!(events, async {

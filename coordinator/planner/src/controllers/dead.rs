@@ -306,6 +306,10 @@ fn comeback(facts: &Facts, node: &DesiredNode, out: &OutOfService) -> Comeback {
     if !renewed || !object.ready {
         return Comeback::Absent;
     }
+    // Whether its old pods and mounts are gone is unknown.
+    if facts.node(&node.name).is_other_version {
+        return Comeback::Pending(WaitReason::OtherVersion(node.name.clone()));
+    }
     // The node could restart a pod that is about to be force-deleted and rescheduled elsewhere.
     let mut orders = facts.running.by_name(&node.name.0);
     let evicts = |it: &&RunningStep| it.kind == StepKind::TaintNode && it.subject == node.name;

@@ -1,5 +1,6 @@
 //! The facts, steps and decisions of operations on the coordinators.
 
+use quorate_proto::v1::Problem;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -20,7 +21,21 @@ pub enum Request {
     Change,
     /// The stage of the CA's rotation says where it goes.
     RotateCa,
+    /// The coordinator of the last release stores this, and a new leader continues it. So its form is frozen.
     Upgrade(Release),
+    UpgradeAgents {
+        release: Release,
+        batch_size: usize,
+    },
+}
+
+impl Request {
+    pub fn release(&self) -> Option<&Release> {
+        match self {
+            Request::Upgrade(release) | Request::UpgradeAgents { release, .. } => Some(release),
+            Request::Change | Request::RotateCa => None,
+        }
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,7 +43,7 @@ pub struct Release {
     pub version: String,
     /// The digests of the only artifacts that the upgrade may install.
     pub digests: Vec<String>,
-    /// The nodes whose agents follow the coordinators.
+    /// The nodes whose agents are to get it.
     pub agents: Vec<String>,
 }
 
@@ -60,8 +75,25 @@ pub struct CoordinatorFacts {
     pub ca: CaFacts,
     /// During an upgrade, the coordinators that are not known to run its release.
     pub old_coordinators: Vec<String>,
-    /// During an upgrade, the agents that are not known to run its release, and whether each reports.
-    pub old_agents: Vec<(String, bool)>,
+    pub old_agents: Vec<OldAgent>,
+}
+
+/// An agent that is older than the leader, or that is not known to run the package that it was to get.
+#[derive(Clone, Debug, Default)]
+pub struct OldAgent {
+    pub node: String,
+    /// The cluster in which it is a control plane, an etcd member or a load balancer.
+    pub server_of: Option<String>,
+    pub reports: bool,
+    /// The running operation names it.
+    pub is_asked: bool,
+    pub has_package: bool,
+    /// Another agent has connected with that version.
+    pub is_proven: bool,
+    /// It may have been ordered to install the package. This is stored.
+    pub is_begun: bool,
+    /// Why its last attempt has failed.
+    pub failure: Option<Problem>,
 }
 
 /// Each text is the name of a node.
@@ -164,7 +196,12 @@ pub enum CoordinatorStep {
     Upgrade(String),
     /// Like `Resign`, but it fails if the leadership keeps coming back.
     HandOver,
-    UpgradeAgent(String),
+    UpgradeAgent {
+        node: String,
+        is_asked: bool,
+    },
+    /// It fails unless the agent reports in time.
+    AwaitAgent(String),
 }
 
 impl CoordinatorStep {
@@ -172,9 +209,17 @@ impl CoordinatorStep {
     pub fn node(&self) -> Option<&str> {
         use CoordinatorStep::*;
         match self {
-            Prepare(node) | Start(node) | Expel(node) | RemoveFromEtcd(node) | Depart(node)
-            | Revoke(node) | CleanUp(node) | RenewContext(node) | Upgrade(node)
-            | UpgradeAgent(node) => Some(node),
+            Prepare(node)
+            | Start(node)
+            | Expel(node)
+            | RemoveFromEtcd(node)
+            | Depart(node)
+            | Revoke(node)
+            | CleanUp(node)
+            | RenewContext(node)
+            | Upgrade(node)
+            | UpgradeAgent { node, .. }
+            | AwaitAgent(node) => Some(node),
             FormEtcd | MoveToEtcd | Resign | MoveToDisk | Dissolve | ForgetEtcd | ShareKey
             | ReplaceKey | HandOver => None,
         }
@@ -194,7 +239,8 @@ impl CoordinatorStep {
                 | RenewContext(_)
                 | Upgrade(_)
                 | HandOver
-                | UpgradeAgent(_)
+                | UpgradeAgent { .. }
+                | AwaitAgent(_)
         )
     }
 
@@ -206,6 +252,10 @@ impl CoordinatorStep {
                 | CoordinatorStep::ShareKey
                 | CoordinatorStep::ReplaceKey
                 | CoordinatorStep::RenewContext(_)
+                | CoordinatorStep::UpgradeAgent {
+                    is_asked: false,
+                    ..
+                }
         )
     }
 
@@ -219,7 +269,8 @@ impl CoordinatorStep {
             CoordinatorStep::ReplaceKey => "replacing the store's key",
             CoordinatorStep::RenewContext(_) => "renewing root's context",
             CoordinatorStep::Upgrade(_) => "upgrading the coordinator",
-            CoordinatorStep::UpgradeAgent(_) => "upgrading the agent",
+            CoordinatorStep::UpgradeAgent { .. } => "upgrading the agent",
+            CoordinatorStep::AwaitAgent(_) => "waiting for its agent",
             CoordinatorStep::Resign | CoordinatorStep::HandOver => "handing over to a standby",
             CoordinatorStep::Expel(_)
             | CoordinatorStep::RemoveFromEtcd(_)

@@ -1,8 +1,9 @@
-//! Upgrades quorate itself: the standbys one at a time, the leader, and the agents that are left.
+//! Upgrades quorate itself: the standbys one at a time, the leader, and then the agents.
 //!
 //! A coordinator that works is restarted only while all of them work. The leader hands over first, so its own package stays until the
 //! new one has shown that it can lead.
 
+use super::agents::UpgradeAgents;
 use super::model::{CoordinatorDecision, CoordinatorFacts, CoordinatorOperation, CoordinatorStep};
 
 pub struct Upgrade;
@@ -17,12 +18,8 @@ impl CoordinatorOperation for Upgrade {
             waits: [(node.to_owned(), what.to_owned())].into(),
             ..CoordinatorDecision::default()
         };
-        let done = CoordinatorDecision {
-            is_done: true,
-            ..CoordinatorDecision::default()
-        };
         if facts.is_cancelled {
-            return done;
+            return UpgradeAgents.next(facts);
         }
         let is_old = |node: &String| facts.old_coordinators.contains(node);
         let standbys = || {
@@ -41,14 +38,10 @@ impl CoordinatorOperation for Upgrade {
                 Some(0) | None => run(CoordinatorStep::Upgrade(node.clone())),
             };
         }
-        match (is_old(&facts.own), facts.old_agents.first()) {
-            (true, _) if facts.is_shared => run(CoordinatorStep::HandOver),
-            (true, _) => run(CoordinatorStep::Upgrade(facts.own.clone())),
-            (false, Some((node, false))) if !facts.has_settled => {
-                wait(node, "waiting for its agent")
-            }
-            (false, Some((node, _))) => run(CoordinatorStep::UpgradeAgent(node.clone())),
-            (false, None) => done,
+        match is_old(&facts.own) {
+            true if facts.is_shared => run(CoordinatorStep::HandOver),
+            true => run(CoordinatorStep::Upgrade(facts.own.clone())),
+            false => UpgradeAgents.next(facts),
         }
     }
 }

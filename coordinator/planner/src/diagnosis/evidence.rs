@@ -1,6 +1,7 @@
 //! What a diagnosis is made from.
 
 use super::checked::Checked;
+use crate::coordinators::agents::AgentWait;
 use crate::model::{Inputs, Time};
 use crate::round::Round;
 use quorate_proto::v1::{
@@ -22,6 +23,8 @@ pub struct Evidence<'a> {
     pub is_endpoint_virtual: bool,
     /// The last report of each connected agent.
     pub reports: BTreeMap<&'a String, &'a NodeReport>,
+    /// The connected agents of another protocol. They have no report.
+    pub other_versions: BTreeMap<&'a String, OtherVersion<'a>>,
     /// It is `None` if no control plane lists the Nodes.
     pub node_objects: Option<BTreeMap<&'a String, &'a KubeNode>>,
     /// The pressure and the stuck pods that a control plane sees. `where` names the node.
@@ -32,6 +35,12 @@ pub struct Evidence<'a> {
     /// What the agents have judged of Kubernetes' components, and the coordinator's stores of volumes, backups and settings.
     pub verdicts: Vec<CheckLine>,
     pub checked: &'a Checked,
+}
+
+pub struct OtherVersion<'a> {
+    pub agent: &'a str,
+    pub leader: &'a str,
+    pub wait: AgentWait,
 }
 
 /// Whether the agent reports that pods are frozen. It repeats that when it reconnects.

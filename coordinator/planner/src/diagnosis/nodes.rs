@@ -1,11 +1,12 @@
 //! What must be true of each node.
 
-use super::evidence::Evidence;
+use super::evidence::{Evidence, OtherVersion};
 use super::finding;
+use crate::coordinators::agents::AgentWait;
 use crate::health;
 use crate::model::{DesiredNode, Inputs, NodeName, Phase, StepKind};
 use quorate_proto::check::{ok, passed};
-use quorate_proto::coordinators::agent_status;
+use quorate_proto::coordinators::{agent_status, machine};
 use quorate_proto::v1::{
     CheckName, Code, Finding, KubeNode, Problem, Reason, RepairKind, Severity,
 };
@@ -37,6 +38,9 @@ pub fn findings(evidence: &Evidence<'_>, should_serve: bool) -> Vec<finding::Fin
 fn of_node(evidence: &Evidence<'_>, node: &DesiredNode, should_serve: bool) -> Vec<Finding> {
     let Inputs { facts, desired, .. } = evidence.cx;
     let name = &node.name.0;
+    if let Some(other) = evidence.other_versions.get(name) {
+        return vec![other_version(machine(name), other).fatal(CheckName::Agent)];
+    }
     let known = facts.node(&node.name);
     let is_server = known.is_marked(|markers| markers.finished);
     let has_joined = is_server || known.is_marked(|markers| markers.worker);
@@ -82,6 +86,33 @@ fn of_node(evidence: &Evidence<'_>, node: &DesiredNode, should_serve: bool) -> V
         findings.push(problem.next("quorate check").fatal(CheckName::LocalProxy));
     }
     findings
+}
+
+fn other_version(machine: &str, other: &OtherVersion<'_>) -> Problem {
+    let OtherVersion {
+        agent,
+        leader,
+        wait,
+    } = other;
+    let what = format!(
+        "the agent has version {agent} and the coordinator {leader}, so the node gets no orders"
+    );
+    let problem = Problem::new(Code::AgentTooOld, what);
+    match wait {
+        AgentWait::Turn => problem.because("its upgrade is under way, or waits for its turn").next("wait"),
+        AgentWait::Package => problem
+            .because(format!("the artifacts have no quorate-agent {leader} for its architecture"))
+            .next(format!("as an admin: quorate artifacts add quorate-agent_{leader}_*.deb")),
+        AgentWait::Halted(node) => problem
+            .because(format!("the upgrade of agents has stopped, because that of {node} has not come back"))
+            .next(format!("on {node}: journalctl -u quorate-agent; to go on without it: quorate node upgrade-agent")),
+        AgentWait::Failed(failure) => problem
+            .because(format!("its upgrade has failed, and is tried again: {}", failure.reason()))
+            .next(format!("on {machine}: journalctl -u quorate-agent")),
+        AgentWait::ByHand => problem
+            .because("quorate downgrades no agent, and upgrades none that is older than 0.4.0")
+            .next(format!("for a newer agent: quorate coordinator upgrade ./quorate-*.deb; otherwise, on {machine}: apt install ./quorate-agent_{leader}_*.deb")),
+    }
 }
 
 fn condition(kind: CheckName, holds: bool, otherwise: impl FnOnce() -> Problem) -> Finding {

@@ -130,8 +130,8 @@ pub struct NodeFacts {
     /// Whether a renewable certificate has expired.
     pub expired: Observed<bool>,
     pub liveness: Liveness,
-    /// The version of the package from which the running agent was started.
-    pub agent_package: Observed<String>,
+    /// Its agent is connected and has another protocol. It counts as alive, and nothing else is known of the node.
+    pub is_other_version: bool,
 }
 
 /// Independent signals of whether the node is alive.

@@ -179,9 +179,6 @@ pub enum Step {
     Reboot {
         node: NodeName,
     },
-    UpgradeAgent {
-        node: NodeName,
-    },
     DownloadPatches {
         node: NodeName,
     },
@@ -324,7 +321,6 @@ impl Step {
             Step::Drain { .. } => StepKind::Drain,
             Step::Uncordon { .. } => StepKind::Uncordon,
             Step::Reboot { .. } => StepKind::Reboot,
-            Step::UpgradeAgent { .. } => StepKind::UpgradeAgent,
             Step::DownloadPatches { .. } => StepKind::DownloadPatches,
             Step::InstallPatches { .. } => StepKind::InstallPatches,
             Step::Repair { .. } => StepKind::Repair,
@@ -403,7 +399,6 @@ impl Step {
             | Step::StartNode { node }
             | Step::TakeDown { node }
             | Step::Reboot { node }
-            | Step::UpgradeAgent { node }
             | Step::DownloadPatches { node }
             | Step::InstallPatches { node }
             | Step::Repair { node, .. }

@@ -203,8 +203,8 @@ pub enum WaitReason {
     NodeNotReady(NodeName),
     #[error("{0} was told to reboot, and no current report shows that it is back")]
     Rebooting(NodeName),
-    #[error("the agent on {0} has not reported its new version yet")]
-    AgentRestarting(NodeName),
+    #[error("the agent on {0} has another version than the coordinator")]
+    OtherVersion(NodeName),
     /// Its API server does not use the current members of the external etcd yet.
     #[error("the API server on {0} does not use the current etcd members yet")]
     EtcdServersOutdated(NodeName),

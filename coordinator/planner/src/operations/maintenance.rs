@@ -1,4 +1,4 @@
-//! Reboots, patches, drains or uncordons nodes, or upgrades their agents, one batch after the other.
+//! Reboots, patches, drains or uncordons nodes, one batch after the other.
 //!
 //! ```text
 //!   out of the load balancers ─> drain ─> connections end ─> transfer etcd leadership ─> reboot ─> healthy
@@ -10,9 +10,7 @@
 
 use super::{Operation, Planned};
 use crate::health::{self, serves};
-use crate::model::MaintenanceStage::{
-    AgentInstalled, Drained, Patched, Pending, Rebooting, Uncordoned,
-};
+use crate::model::MaintenanceStage::{Drained, Patched, Pending, Rebooting, Uncordoned};
 use crate::model::{
     Advance, Decision, DesiredNode, DesiredState, Facts, Inputs, MaintainedNode, Maintenance,
     MaintenanceStage, NodeMaintenance, NodeName, PendingPatch, Step, StepKind, StoragePurpose,
@@ -27,7 +25,7 @@ impl Operation for NodeMaintenance {
     fn next(&self, cx: Inputs<'_>) -> Decision {
         let mut decision = match self.action {
             Maintenance::Reboot | Maintenance::Patch => return rollout::next(self, cx),
-            Maintenance::UpgradeAgent => upgrade_agents(self, cx),
+            Maintenance::UpgradeAgent => await_agents(self, cx),
             Maintenance::Drain => each(self, cx, Drained, |node, via| Step::Drain { node, via }),
             Maintenance::Uncordon => each(self, cx, Uncordoned, |node, via| Step::Uncordon {
                 node,
@@ -66,23 +64,13 @@ fn each(
     decision.advance_if_idle(Advance::Complete)
 }
 
-/// An agent is back once it reports the new version and the result of its order.
-fn upgrade_agents(maintenance: &NodeMaintenance, cx: Inputs<'_>) -> Decision {
+/// The controller of agents upgrades the nodes of this stored maintenance. A node reports once its agent has the leader's protocol.
+fn await_agents(maintenance: &NodeMaintenance, cx: Inputs<'_>) -> Decision {
     let mut decision = Decision::default();
-    for node in maintenance.current() {
-        let name = node.name.clone();
-        let known = cx.facts.node(&node.name);
-        if node.stage == AgentInstalled {
-            let is_back = known.agent_package.is(&node.agent_package);
-            decision
-                .waits
-                .extend((!is_back).then_some(WaitReason::AgentRestarting(name)));
-        } else if known.markers.known().is_none() || cx.facts.busy(&name) {
-            decision.waits.push(WaitReason::AgentRestarting(name));
-        } else {
-            decision.steps.push(Step::UpgradeAgent { node: name });
-        }
-    }
+    let nodes = maintenance.current().iter().map(|node| &node.name);
+    let unreported = nodes.filter(|node| cx.facts.node(node).markers.known().is_none());
+    let waits = unreported.cloned().map(WaitReason::OtherVersion);
+    decision.waits.extend(waits);
     decision.advance_if_idle(Advance::Complete)
 }
 

@@ -251,7 +251,6 @@ pub fn apply_side(facts: &mut Facts, desired: &DesiredState, step: &Step) {
         | Step::UpdateNode { .. }
         | Step::Uncordon { .. }
         | Step::Reboot { .. }
-        | Step::UpgradeAgent { .. }
         | Step::DownloadPatches { .. }
         | Step::InstallPatches { .. }
         | Step::Repair { .. }

@@ -81,7 +81,6 @@ impl Operator {
     async fn end(&self, operation: &str) -> Result<()> {
         let request = WatchOperationRequest {
             id: operation.to_owned(),
-            changes: true,
         };
         let watched = self.0.clone().watch_operation(request).await?;
         let mut events = watched.into_inner();

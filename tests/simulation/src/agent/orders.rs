@@ -7,7 +7,7 @@ use crate::checks::{RunningChange, decided_ms, is_overdue, membership_subject};
 use crate::host::Machine;
 use crate::site::Site;
 use crate::storage::Answer;
-use crate::{State, World};
+use crate::{State, World, upgrade};
 use quorate_agent::etcd::standalone::data::Decision;
 use quorate_agent::etcd::standalone::{data, environment};
 use quorate_model::keys::KeyEffect;
@@ -140,6 +140,11 @@ impl Worker {
         if copies_fail && matches!(action, Action::CopyVolumes(_)) {
             self.world.fault("a copy fails", &self.name);
             return Err(Problem::new(Code::ToolFailed, "the disk is full").into());
+        }
+        if quorate_proto::frozen::is_installation(order) {
+            self.work(1_000, 5_000).await?;
+            upgrade::install(&self.world, &self.name);
+            return self.work(100, 1_000).await;
         }
         if let Action::Measure(_) = action {
             self.measure(order).await?;

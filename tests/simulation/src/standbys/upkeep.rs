@@ -54,9 +54,6 @@ impl Model {
                 facts.ca.old_contexts.retain(|other| other != node)
             }
             (CoordinatorStep::Upgrade(node), _) => upkeep.upgraded.extend([node.clone()]),
-            (CoordinatorStep::UpgradeAgent(node), _) => {
-                facts.old_agents.retain(|(other, _)| other != node)
-            }
             (_, _) => {}
         }
         self.violations.extend(
@@ -100,7 +97,6 @@ async fn rehearse(seed: u64, planner: Planner, request: &Request) -> Arc<Site> {
         is_external: true,
         is_shared: true,
         members: NODES.map(|node| enrolled(node, Stage::Running)).into(),
-        old_agents: vec![("spare".to_owned(), true)],
         ..CoordinatorFacts::default()
     };
     let site = new_site(facts, seed, planner);
@@ -154,13 +150,12 @@ async fn every_coordinator_opens_the_store_throughout_rotations() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_upgrade_reaches_everything_unless_its_package_is_broken() {
+async fn an_upgrade_reaches_every_coordinator_unless_its_package_is_broken() {
     for seed in 0..30 {
         let site = rehearse(seed, next, &Request::Upgrade(Release::default())).await;
         let model = site.0.lock().unwrap();
         assert_eq!(model.violations, BTreeSet::new(), "seed {seed}");
-        let has_finished =
-            model.upkeep.upgraded.len() == NODES.len() && model.facts.old_agents.is_empty();
+        let has_finished = model.upkeep.upgraded.len() == NODES.len();
         assert_eq!(has_finished, !model.upkeep.is_broken, "seed {seed}");
     }
 }

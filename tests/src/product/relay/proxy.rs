@@ -216,7 +216,6 @@ async fn forward_upstream(
                 | FromAgent::Report(_)
                 | FromAgent::Heartbeat(_)
                 | FromAgent::LogReply(_)
-                | FromAgent::Features(_)
                 | FromAgent::Goodbye(_),
             )
             | None => false,

@@ -2,7 +2,7 @@
 
 use crate::args::{ApplicationBackupsArgs, DryRunArgs};
 use crate::commands::change::Change;
-use crate::commands::{archives, explain_version, volume};
+use crate::commands::{archives, volume};
 use crate::connect::{Api, Client};
 use crate::exit::Exit;
 use crate::failure::{Failure, Outcome};
@@ -60,9 +60,7 @@ pub async fn set_backups(
         ..request_for(archives::location(&args.location)?)?
     };
     let tested = api.long(Client::set_application_backups, request.clone());
-    tested
-        .await
-        .map_err(explain_version("application backups"))?;
+    tested.await?;
     let change = Change::new(api, args.change);
     change.confirm(&clean(&format!(
         "Send the backups to {}?",

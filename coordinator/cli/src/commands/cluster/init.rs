@@ -30,9 +30,7 @@ pub async fn run(session: &Session<'_>, args: &StarterArgs) -> Outcome<Exit> {
             clean(&machine.name)
         ));
     }
-    // An older coordinator does not know the call.
-    let listed = list_coordinators(api).await;
-    for coordinator in listed.unwrap_or_default().coordinators {
+    for coordinator in list_coordinators(api).await?.coordinators {
         if machines
             .iter()
             .any(|machine| machine.name == coordinator.node)

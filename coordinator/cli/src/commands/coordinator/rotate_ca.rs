@@ -2,7 +2,7 @@
 
 use crate::args::{CONFIG_DIR, RotateCaArgs};
 use crate::commands::user::make_key;
-use crate::commands::{Session, explain_version, list_coordinators};
+use crate::commands::{Session, list_coordinators};
 use crate::connect::{Api, Client, known};
 use crate::exit::Exit;
 use crate::failure::{Failure, Outcome};
@@ -130,8 +130,7 @@ impl Rotation<'_> {
             force: self.args.force,
             dry_run,
         };
-        let state = self.api.call(Client::rotate_ca, request).await;
-        state.map_err(explain_version("coordinator rotate-ca"))
+        self.api.call(Client::rotate_ca, request).await
     }
 
     /// Waits until only those agents are left that are away.
@@ -175,8 +174,8 @@ pub async fn renew_roots_context(session: &Session<'_>) -> Outcome<Exit> {
         let addresses = std::io::read_to_string(std::io::stdin()).unwrap_or_default();
         known::write(&context::load(&paths)?, &addresses);
         let session = Session {
-            streams: session.streams,
             paths: &paths,
+            ..*session
         };
         let mut api = session.open().await?;
         let look = RotateCaRequest {

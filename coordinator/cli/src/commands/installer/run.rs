@@ -71,7 +71,11 @@ pub async fn run(session: &Session<'_>, mut args: RunArgs) -> Outcome<Exit> {
         config_home: None,
         ..session.paths.clone()
     };
-    let session = &Session { streams, paths };
+    let session = &Session {
+        streams,
+        paths,
+        upgrades: true,
+    };
     let is_local = paths.explicit.is_none();
     let mut answers = Answers::read(&args.answers)?;
     answers.data_directory = args.data_directory;

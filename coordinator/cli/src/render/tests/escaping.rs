@@ -31,7 +31,6 @@ fn tables_escape_control_characters() {
     const MALICIOUS: &str = "a\x1b[2J\x07\r\u{9b}1m\u{202e}b";
     let tokens = ListTokensResponse {
         next_page_token: String::new(),
-        chosen: true,
         tokens: vec![TokenInfo::default()],
     };
     let certificates = ListCertificatesResponse {

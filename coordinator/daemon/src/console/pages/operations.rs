@@ -45,7 +45,7 @@ pub async fn one(session: Session, Path(id): Path<String>) -> Shown {
         if let Ok(cluster) = session.cluster(&operation.cluster).await {
             waits = cluster.0.waiting_on;
         }
-        let request = WatchOperationRequest { id, changes: true };
+        let request = WatchOperationRequest { id };
         let mut events = answer(session.api().watch_operation(request)).await?;
         progress = events.message().await?.unwrap_or_default().nodes;
     }

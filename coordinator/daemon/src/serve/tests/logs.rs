@@ -17,7 +17,7 @@ fn request(node: &str, follow: bool) -> ReadLogsRequest {
 async fn a_log_is_followed_across_sessions_until_the_reader_is_revoked() {
     let env = TestEnv::new().await;
     let node = env.node("n1").await;
-    let mut session = connect(&env, &node, true).await;
+    let mut session = connect(&env, &node).await;
     let mut operator = env.operator(&env.user("otto", "operator").await).await;
     let call = operator.read_logs(request("n1", true));
     let (pages, query) = tokio::join!(call, reply(&mut session, "one"));
@@ -26,7 +26,7 @@ async fn a_log_is_followed_across_sessions_until_the_reader_is_revoked() {
     assert_eq!(pages.message().await.unwrap().unwrap().lines[0].text, "one");
 
     drop(session);
-    let mut session = connect(&env, &node, true).await;
+    let mut session = connect(&env, &node).await;
     assert_eq!(reply(&mut session, "two").await.cursor, "one");
     assert_eq!(pages.message().await.unwrap().unwrap().lines[0].text, "two");
 
@@ -45,6 +45,12 @@ async fn a_node_that_cannot_send_logs_is_named_with_the_reason() {
     assert_eq!(code().await, "missing-node");
     let node = env.node("n1").await;
     assert_eq!(code().await, "agent-away");
-    let _session = connect(&env, &node, false).await;
+    let of_another_protocol = Hello {
+        node_id: node.id.clone(),
+        ..Hello::default()
+    };
+    let mut session = node.send_hello(of_another_protocol).await;
+    session.welcome().await;
+    env.report(&session, HostFacts::default()).await;
     assert_eq!(code().await, "agent-too-old");
 }

@@ -114,7 +114,6 @@ fn welcome(parts: &Components, renew: bool) -> CoordinatorMessage {
         epoch: parts.epoch.current(),
         epoch_proof: parts.epoch.proof(),
         unix_ms: clock::unix_ms(),
-        takes_same_certificates: true,
         heartbeat_seconds: HEARTBEAT_SECONDS,
         endpoints: parts.coordinators.endpoints(),
         renew,
@@ -198,7 +197,6 @@ async fn receive(parts: &Components, session: &Session, message: FromAgent) {
         FromAgent::Accepted(accepted) => INSTRUMENTS.order_accepted(&accepted.id),
         FromAgent::Progress(progress) => parts.sessions.progress(session, progress),
         FromAgent::Done(done) => parts.sessions.done(session, done).await,
-        FromAgent::Features(features) => parts.sessions.features(session, features),
         FromAgent::LogReply(reply) => parts.sessions.log_reply(session, *reply),
         FromAgent::Hello(_) => tracing::warn!(node = session.node.name, "ignored a second hello"),
         FromAgent::Goodbye(_) => {}

@@ -56,7 +56,6 @@ pub fn issued(
     Ok(ListCertificatesResponse {
         certificates: certificates.collect(),
         next_page_token,
-        chosen: true,
     })
 }
 

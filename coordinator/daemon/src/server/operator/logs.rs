@@ -2,8 +2,10 @@
 
 use crate::server::status::to_status;
 use crate::server::{Caller, Components};
+use quorate_engine::agents::AgentState;
 use quorate_proto::action::APPLY_MANIFESTS;
-use quorate_proto::coordinators::{agent_status, machine};
+use quorate_proto::coordinators::agent_status;
+use quorate_proto::frozen;
 use quorate_proto::limits::{LOG_LINES, LOG_READERS};
 use quorate_proto::v1::{Code, LogComponent, LogPage, LogQuery, Problem, ReadLogsRequest};
 use quorate_store::{Key, Transaction};
@@ -136,15 +138,13 @@ impl Reader {
 }
 
 pub async fn page(parts: &Components, node: &str, query: LogQuery) -> Result<LogPage, Problem> {
-    let too_old = parts.sessions.with_view(node, |view| {
-        view.connected && view.report.is_some() && !view.reads_logs
-    });
-    if too_old == Some(true) {
-        let what = format!("the agent of {node} is too old to send logs");
-        return Err(Problem::new(Code::AgentTooOld, what).next(format!(
-            "upgrade the quorate-agent package on {}",
-            machine(node)
-        )));
+    // A query is no order, so it does not pass the engine's gate.
+    if let Some(agent) = parts
+        .engine
+        .agent(node)
+        .filter(AgentState::is_other_version)
+    {
+        return Err(frozen::other_agent(node, &agent.version));
     }
     let reply = parts
         .sessions

@@ -103,7 +103,6 @@ pub fn list(
     let mut tokens = Vec::from_iter(wanted.take(size.saturating_add(1)));
     Ok(ListTokensResponse {
         next_page_token: pagination::cut(&mut tokens, size, |last| last.id.clone()),
-        chosen: true,
         tokens,
     })
 }

@@ -7,7 +7,6 @@ use quorate_artifacts::Platform;
 use quorate_planner::health;
 use quorate_planner::model::{DesiredMarkers, DesiredNode, NodeName, StepKind};
 use quorate_proto::coordinators::machine;
-use quorate_proto::limits::AGENT_PACKAGE;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{Adopt, ArtifactRef, Install, NodeConfig, OwnPort, Preflight};
 use quorate_spec::{SpecNode, access, apt};
@@ -144,25 +143,6 @@ impl OrderBuilder<'_> {
         let needs = desired::needs_helm(self.platform(node));
         let helm = self.shared.artifacts.choose(&needs).pop();
         helm.filter(|_| self.record.spec.has_charts())
-    }
-
-    /// An order that every release of the agent understands. The oldest ones ignore `packages_only`, so the markers are the node's own.
-    pub fn upgrade_agent(&self, node: &SpecNode) -> Option<Action> {
-        let name = NodeName(node.config.name.clone());
-        let version = &self.record.active.maintenance()?.node(&name)?.agent_package;
-        let markers = self.facts.node(&name).markers.known()?;
-        Some(Action::Install(Install {
-            digest: markers.install.0.clone(),
-            images_digest: markers.images.0.clone(),
-            packages_digest: markers.packages.0.clone(),
-            packages: vec![AGENT_PACKAGE.to_owned()],
-            artifacts: self.shared.artifacts.choose(&desired::needs_package(
-                self.platform(node),
-                format!("{AGENT_PACKAGE}={version}"),
-            )),
-            packages_only: true,
-            ..Install::default()
-        }))
     }
 
     fn artifacts(&self, node: &SpecNode) -> Vec<ArtifactRef> {

@@ -1,8 +1,8 @@
 //! Selects the nodes of a maintenance, puts them in order, and starts the operation.
 
-use super::agents;
 use crate::observe::Observation;
 use crate::operations::admission::{self, Admission};
+use crate::operations::agent_upgrade;
 use crate::operations::refusals::{ensure_none, not_a_node};
 use quorate_planner::health::reachable;
 use quorate_planner::model::{
@@ -27,6 +27,9 @@ pub async fn begin(
     admission: &Admission<'_>,
     request: &MaintenanceRequest,
 ) -> Result<ApplyResponse, Problem> {
+    if request.action() == MaintenanceAction::UpgradeAgent {
+        return agent_upgrade::begin(admission, request).await;
+    }
     let proposal = evaluate(admission, request)?;
     ensure_none(proposal.refusals)?;
     let entry = proposal.entry;
@@ -54,8 +57,7 @@ pub fn evaluate(
         MaintenanceAction::Patch => Maintenance::Patch,
         MaintenanceAction::Drain => Maintenance::Drain,
         MaintenanceAction::Uncordon => Maintenance::Uncordon,
-        MaintenanceAction::UpgradeAgent => Maintenance::UpgradeAgent,
-        MaintenanceAction::Unspecified => {
+        MaintenanceAction::UpgradeAgent | MaintenanceAction::Unspecified => {
             return Err(
                 Problem::new(Code::InvalidAction, "the request has no known action")
                     .next("use the same release of quorate as the coordinator"),
@@ -63,12 +65,7 @@ pub fn evaluate(
         }
     };
     let shared = admission.shared;
-    let cluster = match request.nodes.first().filter(|_| request.cluster.is_empty()) {
-        Some(node) => shared
-            .cluster_of(node)
-            .ok_or_else(|| not_a_node(node, "any cluster"))?,
-        None => request.cluster.clone(),
-    };
+    let cluster = agent_upgrade::cluster_of(shared, request)?;
     let entry = admission.idle(&cluster)?;
     let seen = Observation::of(shared, &entry.value)?;
     let spec = &entry.value.spec;
@@ -86,29 +83,21 @@ pub fn evaluate(
         .collect();
     let mut refusals = Vec::new();
     let mut warnings = Vec::new();
-    let batches = match action == Maintenance::UpgradeAgent {
-        true => agents::select(shared, request, nodes, &mut refusals, &mut warnings),
-        false => {
-            refusals.extend(nodes.iter().filter_map(|it| refusal(&seen, action, it)));
-            for node in nodes.iter().filter(|_| action.may_reboot()) {
-                match downtime(&seen.facts, &seen.desired, node) {
-                    Some(reason) if request.accept_downtime => {
-                        warnings.push(format!("{}: {reason}", loss(&node.name, &reason)))
-                    }
-                    Some(reason) => refusals.push(downtime_refusal(&node.name, &reason)),
-                    None => {}
-                }
+    refusals.extend(nodes.iter().filter_map(|it| refusal(&seen, action, it)));
+    for node in nodes.iter().filter(|_| action.may_reboot()) {
+        match downtime(&seen.facts, &seen.desired, node) {
+            Some(reason) if request.accept_downtime => {
+                warnings.push(format!("{}: {reason}", loss(&node.name, &reason)))
             }
-            warnings.extend(coordinator_warning(&seen, &nodes).filter(|_| action.may_reboot()));
-            batches(seen.inputs(), nodes)
+            Some(reason) => refusals.push(downtime_refusal(&node.name, &reason)),
+            None => {}
         }
-    };
-    // An upgrade of agents takes no node down.
-    let has_overrides = action != Maintenance::UpgradeAgent;
+    }
+    warnings.extend(coordinator_warning(&seen, &nodes).filter(|_| action.may_reboot()));
     let maintenance = NodeMaintenance {
-        accept_downtime: has_overrides && request.accept_downtime,
-        without_storage: has_overrides && request.without_storage,
-        ..NodeMaintenance::new(action, batches)
+        accept_downtime: request.accept_downtime,
+        without_storage: request.without_storage,
+        ..NodeMaintenance::new(action, batches(seen.inputs(), nodes))
     };
     Ok(Proposal {
         entry,
@@ -161,7 +150,6 @@ fn batches(seen: Inputs<'_>, nodes: Vec<&DesiredNode>) -> Vec<Vec<MaintainedNode
         MaintainedNode {
             name: node.name.clone(),
             boot_id: boot_id.cloned().unwrap_or_default(),
-            agent_package: String::new(),
             stage: MaintenanceStage::Pending,
         }
     };

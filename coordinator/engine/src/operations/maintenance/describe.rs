@@ -3,14 +3,15 @@
 use super::admit::{Proposal, evaluate};
 use crate::execute::query;
 use crate::operations::admission::Admission;
-use crate::operations::{pinned, plan};
+use crate::operations::{agent_upgrade, pinned, plan};
 use crate::shared::Shared;
 use quorate_planner::health;
 use quorate_planner::model::{MaintainedNode, Maintenance, StepKind};
 use quorate_planner::operations::maintenance::is_drained_for_reboot;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{
-    Check, MaintenanceRequest, PlanMaintenanceResponse, PlanStage, Problem, Severity,
+    Check, MaintenanceAction, MaintenanceRequest, PlanMaintenanceResponse, PlanStage, Problem,
+    Severity,
 };
 
 /// The check reads two short lists for each node.
@@ -20,6 +21,9 @@ pub async fn plan(
     admission: &Admission<'_>,
     request: &MaintenanceRequest,
 ) -> Result<PlanMaintenanceResponse, Problem> {
+    if request.action() == MaintenanceAction::UpgradeAgent {
+        return Ok(agent_upgrade::plan(admission.shared, request));
+    }
     let proposal = match evaluate(admission, request) {
         Ok(proposal) => proposal,
         Err(problem) => {
@@ -111,16 +115,13 @@ fn stages(proposal: &Proposal, batch: &[MaintainedNode]) -> Vec<PlanStage> {
         };
         let nodes = batch.iter().filter(|it| always || is_drained(it));
         let row = kind.properties();
-        let detail = |node: &MaintainedNode| match node.agent_package.as_str() {
-            "" if action == Maintenance::Patch && *kind != StepKind::DownloadPatches => {
-                format!("{}, if needed", row.description)
-            }
-            "" => row.description.to_owned(),
-            version => format!("{} to {version}", row.description),
+        let detail = match action == Maintenance::Patch && *kind != StepKind::DownloadPatches {
+            true => format!("{}, if needed", row.description),
+            false => row.description.to_owned(),
         };
         PlanStage {
             steps: nodes
-                .map(|it| plan::step(&it.name.0, row.action, detail(it)))
+                .map(|it| plan::step(&it.name.0, row.action, detail.clone()))
                 .collect(),
         }
     };

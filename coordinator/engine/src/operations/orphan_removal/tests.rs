@@ -105,7 +105,7 @@ async fn a_joining_node_releases_the_lock_for_an_orphan_removal() {
     world.state().refused.insert("add-member");
     let operation = begin_apply(&engine, changed_file(4)).await;
     let (to, mut events) = mpsc::channel(1);
-    let watch = engine.shared.operation_events.watch(&operation, false);
+    let watch = engine.shared.operation_events.watch(&operation);
     tokio::spawn(watch.stream_to(OperationInfo::default(), to));
     let joins = || {
         let lock = engine.shared.membership_lock("c").expect("store");

@@ -1,4 +1,4 @@
-//! The state of a reboot, a patch, a drain, an uncordon or an upgrade of agents.
+//! The state of a reboot, a patch, a drain or an uncordon.
 
 use crate::model::{NodeName, Time};
 use serde::{Deserialize, Serialize};
@@ -22,6 +22,7 @@ pub enum Maintenance {
     Reboot,
     Drain,
     Uncordon,
+    /// Only releases up to 0.5.0 have stored this.
     UpgradeAgent,
     Patch,
 }
@@ -31,9 +32,6 @@ pub struct MaintainedNode {
     pub name: NodeName,
     /// The boot at the time of the request, or of the patch. The node has rebooted once it reports another.
     pub boot_id: String,
-    /// The version of the package that its agent is upgraded to.
-    #[serde(default)]
-    pub agent_package: String,
     /// The last step that has succeeded.
     pub stage: MaintenanceStage,
 }
@@ -46,6 +44,7 @@ pub enum MaintenanceStage {
     Patched,
     Rebooting,
     Uncordoned,
+    /// Only releases up to 0.5.0 have stored this.
     AgentInstalled,
 }
 

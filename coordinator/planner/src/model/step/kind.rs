@@ -425,7 +425,7 @@ impl StepKind {
                 disrupts_control_plane: true,
                 ..row("reboot", Phase::Stop, 300)
             },
-            // The result comes from the new agent. If that stays silent, the upgrade stops.
+            // Only releases up to 0.5.0 have stored orders of this kind. A plan still shows the row.
             StepKind::UpgradeAgent => Properties {
                 description: "upgrading its agent",
                 max_attempts: 1,
