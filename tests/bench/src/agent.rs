@@ -1,9 +1,11 @@
 //! `tests/run bench agent`: the memory and CPU that the packaged agent uses on an idle host.
 
+mod workloads;
+
 use super::{CLUSTER, LONG, NODES};
 use crate::loadgen::usage::kib_of;
 use anyhow::{Context, Result};
-use quorate_tests::lab::{Host, Lab};
+use quorate_tests::lab::{Host, Lab, each};
 use quorate_tests::product::kubernetes;
 use serde::Serialize;
 use std::thread::sleep;
@@ -23,16 +25,25 @@ const QUIET: Duration = Duration::from_millis(1);
 struct Cost {
     role: &'static str,
     resident_mib: f64,
+    /// The most that was resident since the agent started.
+    peak_mib: f64,
     /// The remainder is pages of the binary and libraries, which the kernel can evict.
     anonymous_mib: f64,
     percent_of_a_core: f64,
     quiet_seconds_a_minute: usize,
 }
 
-pub fn run() -> Result<()> {
+pub fn run(pods: usize) -> Result<()> {
     let fleet = kubernetes::fleet(Lab::open()?, &NODES)?;
     let text = kubernetes::file(&fleet, CLUSTER, &NODES[..1], &NODES[1..2], Some(NODES[2]))?;
     fleet.apply(&text, LONG)?;
+    if pods > 0 {
+        workloads::create(fleet.node(NODES[0])?, pods)?;
+        // An agent reads its longest lists only every ten minutes, and when it starts.
+        each(&fleet.nodes, |host| {
+            host.ok(["systemctl", "restart", "quorate-agent"]).map(drop)
+        })?;
+    }
     sleep(SETTLED);
     let processes: Result<Vec<String>> = fleet.nodes.iter().map(process).collect();
     let processes = processes?;
@@ -46,14 +57,18 @@ pub fn run() -> Result<()> {
     }
     let mut costs = Vec::new();
     println!(
-        "{:14} resident MiB  anonymous MiB  % of a core  quiet s/min",
+        "{:14} resident MiB  peak MiB  anonymous MiB  % of a core  quiet s/min",
         ""
     );
     for ((host, role), used) in fleet.nodes.iter().zip(ROLES).zip(used) {
         let it = cost(host, role, &used)?;
         println!(
-            "{role:14} {:12.1} {:14.1} {:12.2} {:12}",
-            it.resident_mib, it.anonymous_mib, it.percent_of_a_core, it.quiet_seconds_a_minute
+            "{role:14} {:12.1} {:9.1} {:14.1} {:12.2} {:12}",
+            it.resident_mib,
+            it.peak_mib,
+            it.anonymous_mib,
+            it.percent_of_a_core,
+            it.quiet_seconds_a_minute
         );
         costs.push(it);
     }
@@ -75,6 +90,7 @@ fn cost(host: &Host, role: &'static str, used: &[CpuTime]) -> Result<Cost> {
     Ok(Cost {
         role,
         resident_mib: mib("VmRSS:")?,
+        peak_mib: mib("VmHWM:")?,
         anonymous_mib: mib("RssAnon:")?,
         percent_of_a_core: 100.0 * all.div_duration_f64(EVERY * SAMPLES),
         quiet_seconds_a_minute: each.filter(|it| *it <= QUIET).count(),

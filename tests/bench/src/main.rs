@@ -29,7 +29,11 @@ enum Bench {
     /// Count an application's failed visits after a power cut, with quorate and with Kubernetes alone
     Loss(Comparison),
     /// Measure the agent's memory and CPU on an idle host
-    Agent,
+    Agent {
+        /// Pending pods to create first, with their Deployments, Services and volume claims
+        #[arg(long, default_value_t = 0, value_name = "COUNT")]
+        pods: usize,
+    },
     /// Measure a coordinator with thousands of simulated agents
     Fleet {
         #[arg(long, default_value_t = 10_000, value_name = "COUNT")]
@@ -50,7 +54,7 @@ fn main() -> Result<()> {
         Bench::Endpoint { rate, runs } => endpoint::run(runs.pairs, rate),
         Bench::Upgrade(runs) => upgrade::run(runs.pairs),
         Bench::Loss(runs) => loss::run(runs.pairs),
-        Bench::Agent => agent::run(),
+        Bench::Agent { pods } => agent::run(pods),
         Bench::Fleet { agents } => fleet::run(agents),
         Bench::Soak { minutes, agents } => soak::run(minutes, agents),
     }
