@@ -13,7 +13,7 @@ pub mod service;
 mod witness;
 
 use crate::host::boot_clock;
-use crate::kubernetes::api::kubelet_target;
+use crate::kubernetes::client::kubelet_target;
 use crate::paths::Paths;
 use quorate_proto::check::{ok, warning};
 use quorate_proto::ports::WITNESS;

@@ -1,6 +1,5 @@
 //! The calls to the Kubernetes API, and the objects and kubeconfig files that the agent reads and changes.
 
-pub mod api;
 pub mod calls;
 pub mod claims;
 pub mod client;
@@ -21,4 +20,3 @@ pub mod services;
 pub mod slim;
 #[cfg(test)]
 pub mod testing;
-pub mod types;

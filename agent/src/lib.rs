@@ -16,10 +16,10 @@
 //! - [`ceph`]: reads Ceph through Rook's toolbox, and decides what is left to do in it.
 //! - [`link`]: the mTLS connection to the coordinator.
 //! - [`kubeadm`]: the files, kubelet and static pods of a kubeadm node.
-//! - [`etcd`], [`kube`], [`keepalived`], [`haproxy`], [`containerd`]: the programs that the agent manages.
+//! - [`etcd`], [`kubernetes`], [`keepalived`], [`haproxy`], [`containerd`]: the programs that the agent manages.
 //! - [`state`]: what the agent stores on disk.
 //! - [`net`], [`host`]: the network, files, services and kernel of the machine.
-//! - [`activity`], [`context`], [`findings`], [`paths`], `instance`, `json`: what all layers share.
+//! - [`activity`], [`context`], [`findings`], [`paths`], `instance`, `yaml`: what all layers share.
 
 pub mod activity;
 pub mod addons;
@@ -42,7 +42,6 @@ pub mod helm;
 pub mod host;
 pub mod instance;
 pub mod isolation;
-mod json;
 pub mod keepalived;
 pub mod kubeadm;
 pub mod kubernetes;
@@ -57,3 +56,4 @@ pub mod state;
 mod testing;
 pub mod traffic;
 pub mod volumes;
+mod yaml;

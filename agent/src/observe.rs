@@ -22,12 +22,13 @@ use crate::etcd::standalone::environment_file;
 use crate::haproxy::Instance;
 use crate::host::clock::now_ms;
 use crate::isolation;
+use crate::kubernetes::client;
 use crate::kubernetes::endpoint::HostPort;
 use crate::kubernetes::kubeconfig::split_url;
 use crate::paths::Paths;
 use crate::state::written_files;
 use crate::state::{markers, snapshot_store};
-use quorate_proto::v1::{EtcdView, KubeView, NodeReport, Pace};
+use quorate_proto::v1::{EtcdView, KubeView, NodeReport, Pace, Problem};
 use std::sync::Arc;
 use tokio::sync::Mutex;
 
@@ -37,6 +38,9 @@ pub struct Observer {
     caches: Mutex<Caches>,
     on_news: services::Notify,
 }
+
+/// The API server of this node, or why it is not called.
+pub type LocalApi = Result<::kube::Client, Problem>;
 
 /// What orders have changed since the last report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -99,11 +103,13 @@ impl Observer {
         let known = markers.clone().unwrap_or_default();
         let certificates = memory.certificates.view(paths);
         let api_probe = memory.api_startup.probe(paths).await;
+        // The readings of one report share a client, because each connection costs a TLS handshake.
+        let local = &api_probe.clone().and_then(|()| client::admin(paths));
         let memory = &mut *memory;
         let (host, mut etcd, mut kube, mut load_balancer, local_proxy, endpoint, volumes) = tokio::join!(
             host::facts(paths),
             etcd::view(paths, &known),
-            kube::view(paths, &known, &api_probe),
+            kube::view(paths, &known, local),
             load_balancer::view(paths, &known),
             load_balancer::of(paths, Instance::LocalProxy, &known),
             endpoint::view(
@@ -112,6 +118,7 @@ impl Observer {
                 pace,
                 changed,
                 &api_probe,
+                local,
                 &mut memory.endpoint
             ),
             memory.volumes.view(paths, pace.volumes.as_ref()),
@@ -120,25 +127,29 @@ impl Observer {
             view.pod_network = pod_network::view(paths, pace);
         }
         memory.api_startup.record(kube.as_ref());
-        memory.components.fill(paths, &known, kube.as_mut()).await;
+        memory
+            .components
+            .fill(paths, local, &known, kube.as_mut())
+            .await;
         let after_order = changed != Changed::Nothing;
         memory
             .inventory
-            .fill(paths, &known, after_order, kube.as_mut())
+            .fill(paths, local, &known, after_order, kube.as_mut())
             .await;
         memory.pod_subnet.fill(paths, kube.as_mut()).await;
-        memory.dns.fill(paths, after_order, kube.as_mut()).await;
+        memory.dns.fill(local, after_order, kube.as_mut()).await;
         memory
             .storage
-            .fill(paths, pace.storage.as_ref(), kube.as_mut())
+            .fill(paths, local, pace.storage.as_ref(), kube.as_mut())
             .await;
-        memory.listings.fill(paths, &known, kube.as_mut()).await;
+        memory.listings.fill(local, &known, kube.as_mut()).await;
         memory
             .services
             .fill(paths, pace, &self.on_news, kube.as_mut())
             .await;
         probe_suspects(
             paths,
+            local,
             &pace.suspects,
             &mut memory.peer_traffic,
             &mut etcd,
@@ -171,6 +182,7 @@ impl Observer {
 /// Probes the nodes that are suspected to be dead. Only a control plane with a ready API server can do this.
 async fn probe_suspects(
     paths: &Paths,
+    local: &LocalApi,
     suspects: &[String],
     peer_traffic: &mut silent_nodes::PeerTraffic,
     etcd: &mut Option<EtcdView>,
@@ -187,7 +199,7 @@ async fn probe_suspects(
             silent_nodes::fill_peers(paths, etcd, peer_traffic).await;
         }
     };
-    let (mut lives, ()) = tokio::join!(silent_nodes::liveness(paths, suspects), peers);
+    let (mut lives, ()) = tokio::join!(silent_nodes::liveness(local, suspects), peers);
     for life in &mut lives {
         // A boot has erased what this witness heard before it.
         let unheard_ms = isolation::record::unheard_ms(paths, &life.name);

@@ -103,7 +103,7 @@ pub fn parse(manifests: &[Manifest]) -> Result<Vec<&Manifest>, Problem> {
     for manifest in manifests {
         let documents: Vec<Value> =
             quorate_proto::yaml::from_multiple(&manifest.yaml).map_err(|error| {
-                Problem::new(Code::ManifestsRefused, crate::json::yaml_error(&error))
+                Problem::new(Code::ManifestsRefused, crate::yaml::yaml_error(&error))
                     .at(&manifest.name)
             })?;
         let has_objects = documents

@@ -31,7 +31,7 @@ impl NodeResolver {
         (!file.is_empty()).then_some(NodeResolver {
             file,
             is_flag: flag.is_some(),
-            cluster_dns: settings.cluster_dns,
+            cluster_dns: settings.cluster_dns.unwrap_or_default(),
         })
     }
 

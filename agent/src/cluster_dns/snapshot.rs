@@ -1,49 +1,62 @@
 //! Reads the objects that decide where the cluster DNS runs.
 
-use crate::kubernetes::api::Api;
-use crate::kubernetes::health::workload::Workload;
-use crate::kubernetes::objects::nodes::node_path;
-use crate::kubernetes::types::{Budget, ConfigMap, Node, Pod, WorkloadObject};
+use crate::kubernetes::objects::in_system;
+use crate::kubernetes::prelude::*;
+use crate::kubernetes::slim::Verbatim;
+use k8s_openapi::api::apps::v1::Deployment;
+use k8s_openapi::api::core::v1::{ConfigMap, Node, Pod};
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use quorate_proto::v1::Problem;
 
-pub const CONFIG_MAPS: &str = "/api/v1/namespaces/kube-system/configmaps";
+pub const COREDNS: &str = "coredns";
 /// The ConfigMap that records that quorate manages the cluster DNS. `kubeadm upgrade` would erase a record on the Deployment.
 pub const RECORD: &str = "quorate-dns";
-pub const BUDGETS: &str = "/apis/policy/v1/namespaces/kube-system/poddisruptionbudgets";
-pub const PODS: &str = "/api/v1/namespaces/kube-system/pods";
 /// Selects the pods of the `kube-dns` Service.
-pub const DNS_PODS: &str = "/api/v1/namespaces/kube-system/pods?labelSelector=k8s-app%3Dkube-dns";
+pub const DNS_PODS: &str = "k8s-app=kube-dns";
 /// Node objects are large, so only this many are considered as destinations. The scheduler considers all of them.
-const SOME_NODES: &str = "/api/v1/nodes?limit=100";
+const SOME_NODES: u32 = 100;
 
 #[derive(Clone, Debug, Default)]
 pub struct Snapshot {
-    pub deployment: WorkloadObject,
+    pub deployment: Verbatim<Deployment>,
     pub record: Option<ConfigMap>,
-    pub budgets: Vec<Budget>,
+    pub budgets: Vec<PodDisruptionBudget>,
     /// The Deployment's pods that are neither terminating nor finished.
     pub pods: Vec<Pod>,
     /// Includes the nodes of `pods`.
     pub nodes: Vec<Node>,
 }
 
-pub fn record_path() -> String {
-    format!("{CONFIG_MAPS}/{RECORD}")
+pub fn config_maps(client: &Client) -> Api<ConfigMap> {
+    in_system(client)
+}
+
+pub fn deployments(client: &Client) -> Api<Verbatim<Deployment>> {
+    in_system(client)
+}
+
+pub fn budgets(client: &Client) -> Api<PodDisruptionBudget> {
+    in_system(client)
 }
 
 /// Returns `None` if the cluster has no CoreDNS Deployment. It bypasses the API server's cache, which may not show an eviction yet.
-pub async fn read(api: &mut Api) -> Result<Option<Snapshot>, Problem> {
-    let Some(deployment) = api.get(&Workload::coredns().path()).await? else {
+pub async fn read(client: &Client) -> Result<Option<Snapshot>, Problem> {
+    let Some(deployment) = deployments(client).find(COREDNS).await? else {
         return Ok(None);
     };
-    let record = api.get(&record_path()).await?;
-    let budgets = api.list(BUDGETS).await?;
-    let mut pods = api.list(DNS_PODS).await?;
+    let record = config_maps(client).find(RECORD).await?;
+    let budgets = budgets(client).list_all(&everything()).await?;
+    let mut pods = in_system::<Pod>(client)
+        .list_all(&everything().labels(DNS_PODS))
+        .await?;
     pods.retain(is_live_replica);
-    let (mut nodes, _) = api.page::<Node>(SOME_NODES).await?;
-    for node in pods.iter().map(|it| &it.spec.node_name) {
-        if !node.is_empty() && !nodes.iter().any(|it| it.metadata.name == *node) {
-            nodes.extend(api.get::<Node>(&node_path(node)).await?);
+    let all_nodes = Api::<Node>::all(client.clone());
+    let some = all_nodes.list(&everything().limit(SOME_NODES)).await;
+    let mut nodes = some.map_err(client::problem)?.items;
+    for pod in &pods {
+        let node = pod.node_name();
+        if !node.is_empty() && !nodes.iter().any(|it| it.name() == node) {
+            nodes.extend(all_nodes.find(node).await?);
         }
     }
     Ok(Some(Snapshot {
@@ -56,10 +69,10 @@ pub async fn read(api: &mut Api) -> Result<Option<Snapshot>, Problem> {
 }
 
 fn is_live_replica(pod: &Pod) -> bool {
-    let hash = pod.metadata.labels.get("pod-template-hash");
-    let owner = pod.metadata.owner_references.first();
+    let hash = pod.label("pod-template-hash");
+    let owner = pod.owner_references().first();
     hash.is_some()
         && owner.and_then(|it| it.name.strip_prefix("coredns-")) == hash
-        && !pod.metadata.is_terminating()
+        && !pod.is_terminating()
         && !pod.has_finished()
 }

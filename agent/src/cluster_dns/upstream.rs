@@ -1,12 +1,12 @@
 //! Finds the DNS pods on this node that forward to other name servers than the node has now. A pod keeps the resolv.conf of its creation.
 
 use super::node_resolver::NodeResolver;
+use super::snapshot::DNS_PODS;
 use crate::containerd::containers;
 use crate::host::{files, resolv_conf};
-use crate::kubernetes::api::{Api, kubelet_target};
-use crate::kubernetes::objects::nodes::pods_path;
-use crate::kubernetes::types::Pod;
+use crate::kubernetes::prelude::*;
 use crate::paths::Paths;
+use k8s_openapi::api::core::v1::Pod;
 use quorate_proto::v1::Problem;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -37,23 +37,24 @@ pub async fn outdated(
     if differing.is_empty() {
         return Ok(Vec::new());
     }
-    let pods = pods(&mut Api::at(kubelet_target(paths)?), node).await?;
+    let pods = pods(&client::kubelet(paths)?, node).await?;
     let outdated = pods.into_iter().filter(follows_node).filter_map(|pod| {
-        let (has, node_has) = differing.remove(&pod.metadata.uid)?;
+        let (has, node_has) = differing.remove(pod.uid_str())?;
         Some(Outdated { pod, has, node_has })
     });
     Ok(outdated.collect())
 }
 
 /// The DNS pods on a node.
-pub async fn pods(api: &mut Api, node: &str) -> Result<Vec<Pod>, Problem> {
-    let path = format!("{}&labelSelector=k8s-app%3Dkube-dns", pods_path(node));
-    api.list(&path).await
+pub async fn pods(client: &Client, node: &str) -> Result<Vec<Pod>, Problem> {
+    let selected = on_node(node).labels(DNS_PODS);
+    Api::all(client.clone()).list_all(&selected).await
 }
 
 fn follows_node(pod: &Pod) -> bool {
-    let has_own_servers = !pod.spec.dns_config.nameservers.is_empty();
-    pod.spec.dns_policy == "Default" && !has_own_servers && !pod.metadata.is_terminating()
+    let config = pod.spec().dns_config.as_ref();
+    let has_own_servers = config.is_some_and(|it| !items(&it.nameservers).is_empty());
+    text(&pod.spec().dns_policy) == "Default" && !has_own_servers && !pod.is_terminating()
 }
 
 /// Both lists of name servers, if they differ.
@@ -69,6 +70,7 @@ fn difference(of_pod: &str, of_node: &str) -> Option<(String, String)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::kubernetes::testing::object;
     use serde_json::json;
 
     #[test]
@@ -97,7 +99,7 @@ mod tests {
             (json!({"dnsPolicy": "Default", "dnsConfig": own}), false),
             (json!({"dnsPolicy": "None"}), false),
         ] {
-            assert_eq!(follows_node(&json!({"spec": spec}).into()), follows);
+            assert_eq!(follows_node(&object(json!({"spec": spec}))), follows);
         }
     }
 }

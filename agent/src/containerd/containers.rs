@@ -5,9 +5,9 @@ use super::grace::GracePeriods;
 use super::{CONTROL_PLANE, live_tasks};
 use crate::context::Context;
 use crate::host::resolv_conf;
-use crate::json::{StringMap, from_bytes, lenient_structs};
 use quorate_proto::v1::{Code, Problem};
-use std::collections::BTreeSet;
+use serde::Deserialize;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 /// How long an API server gets to finish its requests before a restart. The node serves nothing meanwhile, and the load balancers stopped
@@ -146,28 +146,55 @@ pub async fn ids(component: &str) -> Result<BTreeSet<String>, Problem> {
 
 /// The command line with which a container was started.
 pub async fn arguments(id: &str) -> Result<Vec<String>, Problem> {
-    let info: Info = from_bytes(ctr(&["containers", "info", id]).await?.as_bytes());
-    Ok(info.spec.process.args)
+    Ok(info(id).await?.spec.process.args)
 }
 
 /// For each running container of this component, its pod's UID and the resolv.conf that the pod was created with.
 pub async fn resolver_files(component: &str) -> Result<Vec<(String, String)>, Problem> {
     let mut found = Vec::new();
     for id in ids(component).await? {
-        let info: Info = from_bytes(ctr(&["containers", "info", &id]).await?.as_bytes());
-        let pod = info.labels.text("io.kubernetes.pod.uid");
+        let info = info(&id).await?;
+        let pod = info.labels.get("io.kubernetes.pod.uid").cloned();
         let mut mounts = info.spec.mounts.into_iter();
         let mount = mounts.find(|it| it.destination == resolv_conf::OF_HOST);
-        found.extend(mount.map(|it| (pod.to_owned(), it.source)));
+        found.extend(pod.zip(mount.map(|it| it.source)));
     }
     Ok(found)
 }
 
-lenient_structs! {
-    struct Info { #[serde(rename = "Spec")] spec: Spec, #[serde(rename = "Labels")] labels: StringMap }
-    struct Spec { process: Process, mounts: Vec<Mount> }
-    struct Mount { destination: String, source: String }
-    struct Process { args: Vec<String> }
+async fn info(id: &str) -> Result<Info, Problem> {
+    let printed = ctr(&["containers", "info", id]).await?;
+    serde_json::from_str(&printed).map_err(|error| {
+        let what = format!("cannot parse what ctr prints of the container {id}: {error}");
+        Problem::new(Code::ToolFailed, what)
+    })
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Info {
+    spec: Spec,
+    #[serde(default)]
+    labels: BTreeMap<String, String>,
+}
+
+#[derive(Deserialize)]
+struct Spec {
+    process: Process,
+    #[serde(default)]
+    mounts: Vec<Mount>,
+}
+
+#[derive(Deserialize)]
+struct Mount {
+    destination: String,
+    #[serde(default)]
+    source: String,
+}
+
+#[derive(Deserialize)]
+struct Process {
+    args: Vec<String>,
 }
 
 /// Waits for the stage's containers to exit, and returns those that are still running after the last of their timeouts.

@@ -2,12 +2,12 @@
 
 use super::rollouts::{WorkloadStatus, pending_pods};
 use crate::context::Context;
-use crate::json::parse_yaml;
 use crate::kubernetes::claims::holds::{self, RELEASED_FROM, Record};
 use crate::kubernetes::claims::objects;
 use crate::kubernetes::health::pod::{FailureKind, PodHealth, State};
 use crate::kubernetes::health::workload::{Rollout, Workload};
 use crate::kubernetes::prelude::*;
+use crate::yaml::parse_yaml;
 use k8s_openapi::api::core::v1::PersistentVolume;
 use quorate_proto::v1::{Code, Manifest, Problem};
 use serde_json::Value;

@@ -30,7 +30,7 @@ pub fn read_rendered(yaml: &str) -> Result<Vec<Value>, Problem> {
             let template = document.lines().find_map(|it| it.strip_prefix("# Source: "));
             Problem::new(Code::ManifestsRefused, "an object of the chart cannot be read")
                 .at(template.unwrap_or_default())
-                .because(crate::json::yaml_error(&error))
+                .because(crate::yaml::yaml_error(&error))
                 .next("correct the template; if a revision has the object already, upgrade the release with helm; then apply again")
         })?);
     }
@@ -125,9 +125,7 @@ pub async fn present(
     for object in objects.iter().filter(|object| lasts(object)) {
         match locator.locate(client, object).await {
             // One that cannot be read does not count as deleted.
-            Ok(Some(place))
-                if inventory::exists(&mut client.into(), &place.path).await != Ok(false) =>
-            {
+            Ok(Some(place)) if inventory::exists(client, &place.path).await != Ok(false) => {
                 found.insert(place.name, place.path);
             }
             Ok(_) => {}

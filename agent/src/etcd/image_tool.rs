@@ -5,9 +5,10 @@ use crate::containerd;
 use crate::host::files;
 use crate::host::tool::Tool;
 use crate::host::version::parse_version;
-use crate::json::from_yaml;
-use crate::kubernetes::types::Pod;
+use crate::kubernetes::fields::PodExt;
 use crate::paths::Paths;
+use crate::yaml::parse_yaml;
+use k8s_openapi::api::core::v1::Pod;
 use quorate_proto::v1::{Code, Problem};
 use std::cmp::Reverse;
 use std::path::{Path, PathBuf};
@@ -97,7 +98,7 @@ fn image(paths: &Paths) -> Option<String> {
     ["manifests", "tmp"].into_iter().find_map(|folder| {
         let text =
             files::read_text(&paths.kubernetes_folder().join(folder).join("etcd.yaml")).ok()?;
-        from_yaml::<Pod>(&text).image().map(str::to_owned)
+        parse_yaml::<Pod>(&text).ok()?.image().map(str::to_owned)
     })
 }
 

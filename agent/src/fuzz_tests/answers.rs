@@ -4,7 +4,6 @@ use crate::ceph;
 use crate::containerd::config::{Generation, HostConfig, Settings, render};
 use crate::etcd::metrics;
 use crate::fuzz;
-use crate::json::array;
 use crate::kubernetes::objects::serving_csrs;
 use crate::net::listeners;
 use crate::orders::preflight::environment;
@@ -57,7 +56,7 @@ proptest! {
     #[test]
     fn fuzz_kubelet_serving_csrs(text in fuzz::damaged_text(&[REQUESTS]), user in fuzz::text()) {
         let Ok(mut list) = serde_json::from_str::<Value>(&text) else { return Ok(()) };
-        let requests = |list: &Value| Vec::from_iter(array(&list["items"]).iter().flat_map(|it| serde_json::from_value::<CertificateSigningRequest>(it.clone())));
+        let requests = |list: &Value| Vec::from_iter(list["items"].as_array().into_iter().flatten().flat_map(|it| serde_json::from_value::<CertificateSigningRequest>(it.clone())));
         let nodes = serving_csrs::nodes(&requests(&list));
         prop_assert!(nodes.len() <= serving_csrs::pending(&requests(&list)).count());
         // Only a user that is authenticated as a node counts as a node.

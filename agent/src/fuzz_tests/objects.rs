@@ -1,7 +1,6 @@
 //! Fuzzes Kubernetes objects that others write: static pod manifests, Nodes and Pods.
 
 use crate::fuzz;
-use crate::json::array;
 use crate::kubeadm::etcd_manifest::{self, SAMPLE, StartMode};
 use crate::kubernetes::fields::{NodeExt, ObjectExt};
 use crate::kubernetes::objects::{nodes, pods};
@@ -86,7 +85,7 @@ proptest! {
     /// A deletion applies only to the exact pod that was read.
     #[test]
     fn fuzz_pods(list in mutated(pods())) {
-        for object in array(&list["items"]) {
+        for object in list["items"].as_array().into_iter().flatten() {
             let Ok(pod) = serde_json::from_value::<Pod>(object.clone()) else { continue };
             let uid = object["metadata"]["uid"].as_str();
             prop_assert_eq!(pod.if_same().preconditions.and_then(|it| it.uid), uid.map(str::to_owned));

@@ -1,16 +1,16 @@
 //! Decides which of this node's pods must not run twice, and what becomes of each after a loss of contact (pure).
 
+use crate::kubernetes::fields::MIRROR;
+use crate::kubernetes::matching::tolerates;
 use crate::kubernetes::objects::nodes::out_of_service;
-
-use crate::kubernetes::types::tolerates;
-use crate::kubernetes::types::{Pod, Volume};
+use crate::kubernetes::objects::pods::is_force_deleted;
+use crate::kubernetes::prelude::*;
+use k8s_openapi::api::core::v1::{Pod, Volume};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// With `"true"` a pod asks to be fenced, and with `"false"` it declares that it may run twice.
 const ANNOTATION: &str = "quorate.dev/fence";
-/// On a mirror pod, the UID of the static pod.
-const MIRROR: &str = "kubernetes.io/config.mirror";
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Class {
@@ -58,43 +58,36 @@ pub struct Listing {
 }
 
 pub fn must_not_run_twice(pod: &Pod) -> bool {
-    let metadata = &pod.metadata;
-    let is_of = |kind| {
-        metadata
-            .owner_references
-            .iter()
-            .any(|owner| owner.kind == kind)
-    };
+    let is_of = |kind| pod.owner_references().iter().any(|it| it.kind == kind);
     if is_of("DaemonSet") || pod.is_static() {
         return false;
     }
-    match metadata.annotations.text(ANNOTATION).to_lowercase().trim() {
-        "" => is_of("StatefulSet") || pod.spec.volumes.iter().any(is_writable_elsewhere),
+    let asked = pod.annotation(ANNOTATION).unwrap_or_default();
+    match asked.to_lowercase().trim() {
+        "" => is_of("StatefulSet") || pod.volumes().iter().any(is_writable_elsewhere),
         value => value != "false",
     }
 }
 
 fn is_writable_elsewhere(volume: &Volume) -> bool {
-    let inline = [
-        &volume.csi,
-        &volume.nfs,
-        &volume.iscsi,
-        &volume.fc,
-        &volume.flex_volume,
-        &volume.vsphere_volume,
-    ];
-    inline.into_iter().flatten().any(|source| !source.read_only)
-        || volume
+    let read_only = [
+        volume
             .persistent_volume_claim
             .as_ref()
-            .is_some_and(|claim| !claim.read_only)
+            .map(|it| it.read_only),
+        volume.csi.as_ref().map(|it| it.read_only),
+        volume.nfs.as_ref().map(|it| it.read_only),
+        volume.iscsi.as_ref().map(|it| it.read_only),
+        volume.fc.as_ref().map(|it| it.read_only),
+        volume.flex_volume.as_ref().map(|it| it.read_only),
+        volume.vsphere_volume.as_ref().map(|_| None),
+    ];
+    read_only.into_iter().flatten().any(|it| it != Some(true))
 }
 
+/// A mirror pod has the UID of its static pod in an annotation.
 fn uid(pod: &Pod) -> &str {
-    pod.metadata
-        .annotations
-        .get(MIRROR)
-        .unwrap_or(&pod.metadata.uid)
+    pod.annotation(MIRROR).unwrap_or(pod.uid_str())
 }
 
 impl Pods {
@@ -112,7 +105,7 @@ impl Pods {
             .retain(|uid, _| listed.contains_key(uid.as_str()) || has_cgroup(uid));
         for (uid, pod) in listed {
             let entry = self.0.entry(uid.to_owned()).or_default();
-            entry.name = Some(pod.metadata.qualified_name());
+            entry.name = Some(pod.qualified_name());
             entry.class = match must_not_run_twice(pod) {
                 false => Class::MayRunTwice,
                 true if listing.pinned.contains(uid) => Class::Pinned,
@@ -143,18 +136,12 @@ impl Pods {
         {
             let pod = listed.iter().find(|pod| uid(pod) == id);
             // Under the taint, Kubernetes itself force-deletes a terminating pod.
-            let is_lost = pod.is_none_or(|pod| {
-                // BRIDGE
-                (pod.metadata.is_terminating()
-                    && pod.metadata.deletion_grace_period_seconds == Some(0))
-                    || (is_tainted && pod.metadata.is_terminating())
-            });
-            let may_be_evicted = is_tainted
-                && pod.is_some_and(|pod| {
-                    !tolerates(&pod.spec, &serde_json::json!(out_of_service()).into())
-                });
+            let is_lost =
+                pod.is_none_or(|pod| is_force_deleted(pod) || (is_tainted && pod.is_terminating()));
+            let may_be_evicted =
+                is_tainted && pod.is_some_and(|pod| !tolerates(pod.spec(), &out_of_service()));
             // The restore of a snapshot brings deleted pods back.
-            let is_wanted = pod.is_some_and(|pod| !pod.metadata.is_terminating());
+            let is_wanted = pod.is_some_and(|pod| !pod.is_terminating());
             entry.state = match (entry.class, entry.state) {
                 (_, PodState::Killed | PodState::Leaving) if is_wanted && !may_be_evicted => {
                     PodState::Thawing
@@ -208,11 +195,12 @@ impl Pods {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::kubernetes::testing::object;
     use serde_json::{Value, json};
 
     fn pod(owner: &str, volume: &Value, annotations: Value) -> Pod {
         let metadata = json!({"uid": "a-b", "namespace": "n", "name": "p", "ownerReferences": [{"kind": owner}], "annotations": annotations});
-        json!({"metadata": metadata, "spec": {"volumes": [volume]}}).into()
+        object(json!({"metadata": metadata, "spec": {"volumes": [volume]}}))
     }
 
     fn isolated(pod: &Pod, pinned: &[&str]) -> Pods {
@@ -263,7 +251,7 @@ mod tests {
         let kept = pod("StatefulSet", &json!({}), json!({}));
         let deleted = |grace| {
             let mut pod = kept.clone();
-            pod.metadata.deletion_timestamp = Some("now".to_owned());
+            pod.metadata.deletion_timestamp = object(json!("2026-01-01T00:00:00Z"));
             pod.metadata.deletion_grace_period_seconds = Some(grace);
             vec![pod]
         };

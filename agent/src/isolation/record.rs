@@ -4,10 +4,10 @@
 use super::decide::Permit;
 use super::pods::Pods;
 use crate::host::{boot_clock, files};
-use crate::kubernetes::api::percent_encode;
 use crate::kubernetes::local_api_server::is_in_cluster;
 use crate::paths::Paths;
 use crate::state::markers;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use quorate_proto::v1::{Code, Endpoint, Fencing, Isolation, Problem};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -71,7 +71,9 @@ fn state_file(paths: &Paths) -> PathBuf {
 }
 
 fn heard_file(paths: &Paths, node: &str) -> PathBuf {
-    paths.runtime().join("heard").join(percent_encode(node))
+    const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
+    let name = utf8_percent_encode(node, ESCAPED).to_string();
+    paths.runtime().join("heard").join(name)
 }
 
 fn contact_file(paths: &Paths) -> PathBuf {

@@ -7,7 +7,7 @@ use super::record::{self, Enforced, Policy, State};
 use super::{requests, witness};
 use crate::host::cgroups;
 use crate::host::{boot_clock, clock};
-use crate::kubernetes::api::{Api, kubelet_target};
+use crate::kubernetes::client::{self, kubelet_target};
 use crate::kubernetes::kubelet_probe::kubelet_health;
 use crate::kubernetes::objects::nodes::FENCING_STOPPED;
 use crate::paths::Paths;
@@ -265,11 +265,11 @@ impl Service {
             advance(Some(begun_ms));
             return Ok(());
         }
-        let mut api = renew.await?;
+        let client = renew.await?;
         // A pod that appears meanwhile may be missing from the list.
         let known = self.state.borrow().pods.clone();
         let (listed, is_tainted) =
-            timeout(LIST_TIMEOUT, requests::reclaim(&mut api, &node)).await??;
+            timeout(LIST_TIMEOUT, requests::reclaim(&client, &node)).await??;
         let state = &mut *self.state.borrow_mut();
         let killed = state.pods.reclaim(&known, &listed, is_tainted);
         if let Some(last) = state.last.as_mut().filter(|last| last.ended_unix_ms == 0) {
@@ -300,10 +300,10 @@ impl Service {
     async fn announce(&self, stopped: Option<Timestamp>) -> Result<()> {
         if self.policy().is_some() {
             let node = self.node()?;
-            let mut api = Api::at(kubelet_target(&self.paths)?);
+            let client = client::kubelet(&self.paths)?;
             timeout(
                 CONTACT_TIMEOUT,
-                requests::annotate(&mut api, &node, FENCING_STOPPED, stopped),
+                requests::annotate(&client, &node, FENCING_STOPPED, stopped),
             )
             .await??;
         }
@@ -331,9 +331,9 @@ impl Service {
 
     async fn list_pods(&self) -> Result<()> {
         let node = self.node()?;
-        let mut api = Api::at(kubelet_target(&self.paths)?);
+        let client = client::kubelet(&self.paths)?;
         let is_pinned = |uid: &str| self.state.borrow().pods.is(uid, Class::Pinned);
-        let listing = timeout(LIST_TIMEOUT, requests::list(&mut api, &node, is_pinned)).await??;
+        let listing = timeout(LIST_TIMEOUT, requests::list(&client, &node, is_pinned)).await??;
         let cgroups = cgroups::of_pods(&self.paths).unwrap_or_default();
         let pods = &mut self.state.borrow_mut().pods;
         pods.learn(&listing, |uid| cgroups.contains_key(uid));

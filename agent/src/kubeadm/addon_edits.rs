@@ -1,6 +1,5 @@
 //! Edits the objects of an add-on, in its manifest or after Helm has created them. An edit returns whether it has changed the object.
 
-use crate::json::array;
 use crate::kubernetes::health::workload::{Controller, Workload};
 use crate::kubernetes::prelude::*;
 use crate::kubernetes::slim::Verbatim;
@@ -33,7 +32,7 @@ pub fn containers(daemon_sets: &[DaemonSet]) -> impl Iterator<Item = &Container>
 
 /// Appends variables to a container. The others stay as they are written.
 pub fn add_variables(container: &mut Value, new: impl Iterator<Item = Value>) {
-    let present = array(&container["env"]).iter().cloned();
+    let present = container["env"].as_array().into_iter().flatten().cloned();
     container["env"] = present.chain(new).collect();
 }
 

@@ -4,9 +4,9 @@
 use super::layout::STATIC_PODS;
 use crate::containerd::CONTROL_PLANE;
 use crate::host::files;
-use crate::json::parse_yaml;
 use crate::kubernetes::prelude::*;
 use crate::paths::Paths;
+use crate::yaml::parse_yaml;
 use k8s_openapi::api::core::v1::Pod;
 use quorate_proto::v1::{Code, Problem};
 use std::path::PathBuf;

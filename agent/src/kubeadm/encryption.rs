@@ -1,9 +1,9 @@
 //! The API servers' encryption configuration. Its providers are a [`bundle`] with one key each, and one for Secrets in clear.
 
 use crate::host::{bundle, files};
-use crate::json::array;
 use crate::paths::Paths;
 use crate::state::snapshot_store::SnapshotStore;
+use crate::yaml;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use quorate_proto::kubeadm::security::ENCRYPTION_CONFIG;
@@ -73,8 +73,11 @@ fn providers(folder: &Path) -> Result<Vec<Value>, Problem> {
     let bytes = Zeroizing::new(files::read(&folder.join(FILE))?);
     // A file that is no JSON is refused like any other edit.
     let config: Value = serde_json::from_slice(&bytes).unwrap_or_default();
-    match array(&config["resources"]) {
-        [only] if only["resources"] == json!(["secrets"]) => Ok(array(&only["providers"]).to_vec()),
+    let resources = yaml::list(&config["resources"]);
+    match (resources, config["resources"][0]["providers"].as_array()) {
+        (Ok([only]), Some(providers)) if only["resources"] == json!(["secrets"]) => {
+            Ok(providers.clone())
+        }
         _ => Err(Problem::new(
             Code::RefusedKeys,
             "the encryption configuration is not as quorate wrote it",

@@ -1,7 +1,6 @@
 //! Reads etcd's static pod manifest, and edits it to force a single-member cluster or to add a volume. Everything else in it is kept,
 //! including manual edits.
 
-use crate::json::array;
 use crate::kubernetes::prelude::*;
 use k8s_openapi::api::core::v1::Pod;
 use quorate_proto::v1::{Code, MemberAddress, Problem};
@@ -97,8 +96,9 @@ pub fn with_volume(
     mount: &Value,
 ) -> Result<Option<String>, Problem> {
     let mut pod = parse(manifest)?;
-    let mut volumes = array(&pod["spec"]["volumes"]).iter();
-    if volumes.any(|it| it["name"] == volume["name"]) {
+    let volumes = crate::yaml::list(&pod["spec"]["volumes"]);
+    let volumes = volumes.map_err(|reason| malformed(&format!("spec.volumes {reason}")))?;
+    if volumes.iter().any(|it| it["name"] == volume["name"]) {
         return Ok(None);
     }
     let container = pod.pointer_mut("/spec/containers/0");
@@ -117,7 +117,7 @@ fn add(list: &mut Value, item: &Value) {
 }
 
 pub fn to_yaml(pod: &Value) -> Result<String, Problem> {
-    crate::json::to_yaml(pod).map_err(|reason| malformed(&reason))
+    crate::yaml::to_yaml(pod).map_err(|reason| malformed(&reason))
 }
 
 pub fn is_forced(manifest: &str) -> bool {
@@ -138,7 +138,7 @@ pub fn read(manifest: &str) -> Result<Pod, Problem> {
 /// Like [`read`], for a manifest that is edited.
 pub fn parse(manifest: &str) -> Result<Value, Problem> {
     let pod: Value = quorate_proto::yaml::from_str(manifest)
-        .map_err(|error| malformed(&crate::json::yaml_error(&error)))?;
+        .map_err(|error| malformed(&crate::yaml::yaml_error(&error)))?;
     match pod["kind"] == "Pod" {
         true => Ok(pod),
         false => Err(malformed("it is not a Pod")),

@@ -6,7 +6,6 @@
 pub mod node;
 
 use super::addon_edits;
-use crate::json::array;
 use crate::kubernetes::health::workload::Workload;
 use crate::kubernetes::prelude::*;
 use k8s_openapi::api::apps::v1::DaemonSet;
@@ -75,8 +74,10 @@ fn set_variable(daemon_set: &mut Value) -> bool {
     ) {
         (false, false) => addon_edits::add_variables(json, [own].into_iter()),
         (true, true) => {
-            json["env"] = array(&json["env"])
-                .iter()
+            json["env"] = json["env"]
+                .as_array()
+                .into_iter()
+                .flatten()
                 .filter(|it| **it != own)
                 .cloned()
                 .collect()

@@ -232,8 +232,10 @@ fn render(name: &str, value: &Value) -> Result<String, Problem> {
         return to_yaml(value);
     }
     let words = |key: &str| {
-        crate::json::array(&value[key])
-            .iter()
+        value[key]
+            .as_array()
+            .into_iter()
+            .flatten()
             .filter_map(Value::as_str)
     };
     let flags = Vec::from_iter(words("command")).join(" ");

@@ -4,7 +4,6 @@
 //! configuration, so it is left out where the user has a setting of the same kind.
 
 use crate::host::{files, machine};
-use crate::json::array;
 use crate::paths::Paths;
 use serde_json::{Value, json};
 
@@ -67,11 +66,14 @@ pub fn arguments(
     kubelet: &Value,
     is_control_plane: bool,
 ) -> Vec<Value> {
-    let own_flags = array(&node["nodeRegistration"]["kubeletExtraArgs"]);
+    let own_flags = node["nodeRegistration"]["kubeletExtraArgs"].as_array();
     let patches = kubelet_patches(paths, node);
     let is_set = |(field, flag): (&str, &str)| {
         !kubelet[field].is_null()
-            || own_flags.iter().any(|own| own["name"] == flag)
+            || own_flags
+                .into_iter()
+                .flatten()
+                .any(|own| own["name"] == flag)
             || patches.contains(field)
     };
     let Some(flags) = Flags::of(paths).filter(|_| !RESERVATIONS.into_iter().any(is_set)) else {

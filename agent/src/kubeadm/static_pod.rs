@@ -121,7 +121,7 @@ fn checksum(kubeconfig: &[u8]) -> String {
 /// The manifest with the annotation set, or `None` if it is already set.
 fn annotated(manifest: &str, checksum: &str) -> Result<Option<String>, String> {
     let mut pod: Value =
-        quorate_proto::yaml::from_str(manifest).map_err(|error| crate::json::yaml_error(&error))?;
+        quorate_proto::yaml::from_str(manifest).map_err(|error| crate::yaml::yaml_error(&error))?;
     if pod["kind"] != "Pod" || !pod["metadata"].is_object() {
         return Err("it is not a Pod".to_owned());
     }
@@ -133,7 +133,7 @@ fn annotated(manifest: &str, checksum: &str) -> Result<Option<String>, String> {
         *annotations = json!({});
     }
     annotations[ANNOTATION] = json!(checksum);
-    crate::json::to_yaml(&pod).map(Some)
+    crate::yaml::to_yaml(&pod).map(Some)
 }
 
 #[cfg(test)]

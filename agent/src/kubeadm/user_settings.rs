@@ -22,7 +22,7 @@ impl Documents {
                     Code::KubeadmDocuments,
                     format!(
                         "cannot parse a kubeadm document: {}",
-                        crate::json::yaml_error(&error)
+                        crate::yaml::yaml_error(&error)
                     ),
                 )
                 .at("cluster file, kubernetes.configFiles")

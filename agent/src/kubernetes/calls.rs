@@ -1,6 +1,6 @@
 //! The calls that [`kube::Api`] lacks. Each returns a [`Problem`] that names its object.
 
-use super::client::{problem, status, unless};
+use super::client::{problem, status, unless, unreadable};
 use kube::api::{
     DeleteParams, GetParams, ListParams, Patch, PatchParams, PostParams, Request, Resource,
 };
@@ -66,6 +66,9 @@ pub trait ApiExt<K> {
     /// Applies a merge patch to an object that must exist. Returns `None` on a conflict.
     async fn merge(&self, name: &str, patch: &Value) -> Result<Option<K>, Problem>;
 
+    /// Like [`ApiExt::merge`], for the status.
+    async fn merge_status(&self, name: &str, patch: &Value) -> Result<Option<K>, Problem>;
+
     /// Returns false on a conflict, and if the object is gone.
     async fn merge_if_present(&self, name: &str, patch: &Value) -> Result<bool, Problem>;
 
@@ -88,12 +91,11 @@ pub trait ApiExt<K> {
 
 impl<K: Resource + Clone + DeserializeOwned + Debug> ApiExt<K> for Api<K> {
     async fn find(&self, name: &str) -> Result<Option<K>, Problem> {
-        unless(&[NOT_FOUND], self.get(name).await).map_err(at(self.path(name)))
+        found(self.get(name).await).map_err(at(self.path(name)))
     }
 
     async fn find_cached(&self, name: &str) -> Result<Option<K>, Problem> {
-        let read = self.get_with(name, &GetParams::any()).await;
-        unless(&[NOT_FOUND], read).map_err(at(self.path(name)))
+        found(self.get_with(name, &GetParams::any()).await).map_err(at(self.path(name)))
     }
 
     async fn exists(&self, name: &str) -> Result<bool, Problem> {
@@ -159,6 +161,12 @@ impl<K: Resource + Clone + DeserializeOwned + Debug> ApiExt<K> for Api<K> {
         unless(&[CONFLICT], merged).map_err(at(self.path(name)))
     }
 
+    async fn merge_status(&self, name: &str, patch: &Value) -> Result<Option<K>, Problem> {
+        let params = PatchParams::default();
+        let merged = self.patch_status(name, &params, &Patch::Merge(patch)).await;
+        unless(&[CONFLICT], merged).map_err(at(self.path(name)))
+    }
+
     async fn merge_if_present(&self, name: &str, patch: &Value) -> Result<bool, Problem> {
         let params = PatchParams::default();
         let merged = self.patch(name, &params, &Patch::Merge(patch)).await;
@@ -211,6 +219,16 @@ impl<K: Resource + Clone + DeserializeOwned + Debug> ApiExt<K> for Api<K> {
 
     fn path(&self, name: &str) -> String {
         format!("{}/{name}", self.resource_url())
+    }
+}
+
+/// Any JSON object parses as a type of k8s-openapi, so one without a name is refused here.
+fn found<K: Resource>(read: kube::Result<K>) -> Result<Option<K>, Problem> {
+    match unless(&[NOT_FOUND], read)? {
+        Some(object) if object.meta().name.is_none() => Err(unreadable(
+            &serde::de::Error::missing_field("metadata.name"),
+        )),
+        object => Ok(object),
     }
 }
 

@@ -34,7 +34,7 @@ pub fn via_endpoint(paths: &Paths, host: &str, port: u16) -> Result<Client, Prob
     connect(target, CALL_TIMEOUT)
 }
 
-/// A client that gives up on a call after `timeout`. It connects at its first call, and its clones share the connection.
+/// A client that gives up on a call after `timeout`. It connects at its first call, and its clones share its connections.
 pub fn connect(target: Target, timeout: Duration) -> Result<Client, Problem> {
     Ok(Client::new(transport::new(target, timeout)?, "default"))
 }
@@ -117,3 +117,6 @@ pub fn unless<T>(expected: &[u16], result: kube::Result<T>) -> Result<Option<T>,
         Err(error) => Err(problem(error)),
     }
 }
+
+#[cfg(test)]
+mod tests;

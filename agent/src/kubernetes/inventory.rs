@@ -2,17 +2,22 @@
 
 pub mod copies;
 
-use super::api::{Api, cached};
-use super::claims::{holds, objects::VOLUMES};
+use super::calls::{path_exists, read_path};
+use super::claims::holds;
 use super::health::addons::{Addon, recorded_addons};
-use super::objects::nodes::{APPLIED, CONTROL_PLANE, NODES};
-use super::types::{ApiGroup, Metadata};
+use super::objects::nodes::{APPLIED, CONTROL_PLANE};
+use super::prelude::*;
 use copies::Copies;
+use k8s_openapi::api::core::v1::Node;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::APIGroup;
+use kube::api::{ApiResource, DynamicObject, GroupVersionKind};
 use quorate_proto::v1::ObjectOwner::{self, Dns, KubeProxy, Kubeadm};
 use quorate_proto::v1::{MissingObject, Problem};
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
+const APPS: &str = "apps";
+const FORBIDDEN: u16 = 403;
 /// A node that joins again has its role and labels by then.
 const JOIN_SECONDS: i64 = 20;
 /// It authorizes `admin.conf`, and so the agent.
@@ -42,34 +47,41 @@ const BUILT_IN: &[(ObjectOwner, &[&str], &str)] = &[
     (Dns, &["ClusterRole", "ClusterRoleBinding"], "system:coredns"),
 ];
 
+/// A Node with every field of its spec and its status, for its copy.
+type WholeNode = Slim<Node, Value, Value>;
+
 pub struct BuiltIn {
     pub owner: ObjectOwner,
     /// As [`name_of`] returns it.
     pub name: String,
-    pub collection: String,
-    pub path: String,
+    pub own_name: &'static str,
+    /// Empty for an object of the cluster.
+    namespace: &'static str,
+    resource: ApiResource,
+}
+
+impl BuiltIn {
+    pub fn api(&self, client: &Client) -> Api<DynamicObject> {
+        Api::all_with(client.clone(), &self.resource).constrain(self.namespace)
+    }
 }
 
 pub fn built_in() -> Vec<BuiltIn> {
     let mut all = Vec::new();
-    for (owner, kinds, qualified) in BUILT_IN {
-        let (scope, name) = match qualified.split_once('/') {
-            Some((namespace, name)) => (format!("/namespaces/{namespace}"), name),
-            None => (String::new(), *qualified),
-        };
-        for kind in *kinds {
-            let group = match *kind {
-                "DaemonSet" | "Deployment" => "/apis/apps/v1",
-                "ConfigMap" | "Service" | "ServiceAccount" => "/api/v1",
-                _ => "/apis/rbac.authorization.k8s.io/v1",
+    for &(owner, kinds, qualified) in BUILT_IN {
+        let (namespace, own_name) = qualified.split_once('/').unwrap_or(("", qualified));
+        for &kind in kinds {
+            let group = match kind {
+                "DaemonSet" | "Deployment" => APPS,
+                "ConfigMap" | "Service" | "ServiceAccount" => "",
+                _ => "rbac.authorization.k8s.io",
             };
-            let collection = format!("{group}{scope}/{}s", kind.to_lowercase());
-            let path = format!("{collection}/{name}");
             all.push(BuiltIn {
-                owner: *owner,
+                owner,
                 name: format!("{kind} {qualified}"),
-                collection,
-                path,
+                own_name,
+                namespace,
+                resource: ApiResource::from_gvk(&GroupVersionKind::gvk(group, "v1", kind)),
             });
         }
     }
@@ -101,21 +113,22 @@ pub fn newest_file(paths: &crate::paths::Paths) -> std::path::PathBuf {
 }
 
 /// Also brings the copies up to date.
-pub async fn missing(api: &mut Api, copies: &mut Copies) -> Result<Vec<MissingObject>, Problem> {
-    if api.is_forbidden(&format!("{NODES}?limit=1")).await? {
+pub async fn missing(client: &Client, copies: &mut Copies) -> Result<Vec<MissingObject>, Problem> {
+    let nodes = Api::<WholeNode>::all(client.clone());
+    let trial = nodes.list_metadata(&everything().limit(1)).await;
+    if client::unless(&[FORBIDDEN], trial)?.is_none() {
         return Ok(vec![missing_object(Kubeadm, ADMINS.to_owned(), "")]);
     }
     let mut found = Vec::new();
     let mut without_workload = BTreeSet::new();
-    for BuiltIn {
-        owner, name, path, ..
-    } in built_in()
-    {
-        if let Some(object) = api.get(&path).await? {
-            copies.keep(name, object);
+    for wanted in built_in() {
+        let object = wanted.api(client).find(wanted.own_name).await?;
+        let BuiltIn { owner, name, .. } = wanted;
+        if let Some(object) = object {
+            copies.keep(name, json!(object));
             continue;
         }
-        if path.starts_with("/apis/apps/") {
+        if wanted.resource.group == APPS {
             without_workload.insert(owner);
         }
         // Other installers leave some objects out, or give them other names.
@@ -131,15 +144,17 @@ pub async fn missing(api: &mut Api, copies: &mut Copies) -> Result<Vec<MissingOb
             ..missing_object(owner, name, "")
         });
     }
-    let nodes: Vec<Value> = api.list(&cached(NODES)).await?;
+    let nodes = nodes.list_cached(&everything()).await?;
     for node in &nodes {
-        found.extend(lost_marks(&node["metadata"].clone().into(), copies));
+        found.extend(lost_marks(node, copies));
     }
-    copies.keep_nodes(nodes);
-    for addon in recorded_addons(&api.kube()).await?.unwrap_or_default() {
+    let whole =
+        |it: WholeNode| json!({"metadata": it.metadata, "spec": it.spec, "status": it.status});
+    copies.keep_nodes(nodes.into_iter().map(whole).collect());
+    for addon in recorded_addons(client).await?.unwrap_or_default() {
         for (name, path) in objects_of(&addon) {
             // A custom resource cannot be read while its conversion webhook is down, which must not hide the webhook's own objects.
-            if exists(api, &path).await == Ok(false) && !is_held(api, &path).await? {
+            if exists(client, &path).await == Ok(false) && !is_held(client, &path).await? {
                 found.push(missing_object(ObjectOwner::Addon, name, &addon.name));
             }
         }
@@ -148,27 +163,29 @@ pub async fn missing(api: &mut Api, copies: &mut Copies) -> Result<Vec<MissingOb
 }
 
 /// A hold deletes a volume on purpose.
-async fn is_held(api: &mut Api, path: &str) -> Result<bool, Problem> {
-    if !path.starts_with(VOLUMES) {
+async fn is_held(client: &Client, path: &str) -> Result<bool, Problem> {
+    let Some(name) = path.strip_prefix("/api/v1/persistentvolumes/") else {
         return Ok(false);
-    }
-    let holds = holds::all(&api.kube()).await?;
+    };
+    let holds = holds::all(client).await?;
     Ok(holds
         .iter()
-        .any(|hold| path.rsplit('/').next() == hold.volume.metadata.name.as_deref()))
+        .any(|hold| hold.volume.metadata.name.as_deref() == Some(name)))
 }
 
 /// What a Node of this name once had. A kubelet that registers it again gives it neither.
-fn lost_marks(node: &Metadata, copies: &mut Copies) -> Vec<MissingObject> {
+fn lost_marks(node: &WholeNode, copies: &mut Copies) -> Vec<MissingObject> {
     let is_new = node
+        .metadata
         .creation_timestamp
+        .timestamp()
         .is_some_and(|time| jiff::Timestamp::now().duration_since(time).as_secs() < JOIN_SECONDS);
     let mut lost = Vec::new();
     for (owner, mark) in [
-        (ObjectOwner::Role, node.labels.get(CONTROL_PLANE)),
-        (ObjectOwner::Labels, node.annotations.get(APPLIED)),
+        (ObjectOwner::Role, node.label(CONTROL_PLANE)),
+        (ObjectOwner::Labels, node.annotation(APPLIED)),
     ] {
-        let object = missing_mark(owner, &node.name);
+        let object = missing_mark(owner, node.name());
         if mark.is_some() {
             copies.keep(object.name, Value::Null);
         } else if !is_new && copies.get(&object.name).is_some() {
@@ -197,20 +214,17 @@ pub fn objects_of(addon: &Addon) -> BTreeMap<String, String> {
 }
 
 /// Also tries the other versions of the object's group, because an upgrade may have removed this one.
-pub async fn exists(api: &mut Api, path: &str) -> Result<bool, Problem> {
-    if api.exists(path).await? {
+pub async fn exists(client: &Client, path: &str) -> Result<bool, Problem> {
+    if path_exists(client, path).await? {
         return Ok(true);
     }
     let parts = Vec::from_iter(path.splitn(5, '/'));
     let ["", "apis", group, _, rest] = parts[..] else {
         return Ok(false);
     };
-    let group: ApiGroup = api.get_or_empty(&format!("/apis/{group}")).await?;
-    for version in group.versions {
-        if api
-            .exists(&format!("/apis/{}/{rest}", version.group_version))
-            .await?
-        {
+    let group = read_path::<APIGroup>(client, &format!("/apis/{group}")).await?;
+    for version in group.map(|it| it.versions).unwrap_or_default() {
+        if path_exists(client, &format!("/apis/{}/{rest}", version.group_version)).await? {
             return Ok(true);
         }
     }

@@ -3,11 +3,11 @@
 use crate::host::{bundle, files};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use kube::config::{Cluster, Context, Kubeconfig as File};
 use quorate_pki::plain_https_client_config;
 use quorate_proto::v1::{Code, Problem};
 use rustls::ClientConfig;
-use serde::Deserialize;
-use serde::de::{DeserializeOwned, IgnoredAny};
+use secrecy::ExposeSecret;
 use std::path::Path;
 use std::sync::Arc;
 use zeroize::Zeroizing;
@@ -20,60 +20,6 @@ pub struct Kubeconfig {
     pub ca_pem: String,
     pub certificate_pem: String,
     pub key_pem: Zeroizing<String>,
-}
-
-/// By default, the credentials are not read.
-#[derive(Deserialize)]
-#[serde(rename_all = "kebab-case")]
-struct File<Users = IgnoredAny> {
-    #[serde(default)]
-    clusters: Vec<NamedCluster>,
-    #[serde(default)]
-    contexts: Vec<NamedContext>,
-    #[serde(default)]
-    users: Users,
-    current_context: String,
-}
-
-#[derive(Deserialize)]
-struct NamedCluster {
-    name: String,
-    cluster: Cluster,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "kebab-case")]
-struct Cluster {
-    server: String,
-    certificate_authority_data: Option<String>,
-    certificate_authority: Option<String>,
-}
-
-#[derive(Deserialize)]
-struct NamedContext {
-    name: String,
-    context: ContextEntry,
-}
-
-#[derive(Deserialize)]
-struct ContextEntry {
-    cluster: String,
-    user: String,
-}
-
-#[derive(Deserialize)]
-struct NamedUser {
-    name: String,
-    user: User,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "kebab-case")]
-struct User {
-    client_certificate_data: Option<String>,
-    client_certificate: Option<String>,
-    client_key_data: Option<String>,
-    client_key: Option<String>,
 }
 
 impl Kubeconfig {
@@ -110,34 +56,33 @@ pub fn read_server(path: &Path) -> Result<Option<(String, u16)>, Problem> {
 }
 
 fn parse(text: &str) -> Result<Kubeconfig, String> {
-    let file: File<Vec<NamedUser>> = parse_file(text)?;
+    let file = parse_file(text)?;
     let (context, cluster) = current(&file)?;
-    let user = find(&file.users, |it| it.name == context.user, "user")?;
-    let user = &user.user;
-    let key = pem(&user.client_key_data, &user.client_key, "client key")?;
+    let mut users = file.auth_infos.iter();
+    let user = users.find(|it| Some(&it.name) == context.user.as_ref());
+    let user = defined(user.and_then(|it| it.auth_info.as_ref()), "user")?;
+    let key = user.client_key_data.as_ref().map(|it| it.expose_secret());
     Ok(Kubeconfig {
-        server: cluster.server.clone(),
+        server: defined(cluster.server.clone(), "server")?,
         ca_pem: pem(
-            &cluster.certificate_authority_data,
+            cluster.certificate_authority_data.as_deref(),
             &cluster.certificate_authority,
             "CA certificate",
         )?,
         certificate_pem: pem(
-            &user.client_certificate_data,
+            user.client_certificate_data.as_deref(),
             &user.client_certificate,
             "client certificate",
         )?,
-        key_pem: Zeroizing::new(key),
+        key_pem: Zeroizing::new(pem(key, &user.client_key, "client key")?),
     })
 }
 
-fn find<'a, T>(all: &'a [T], wanted: impl Fn(&T) -> bool, what: &str) -> Result<&'a T, String> {
-    all.iter()
-        .find(|it| wanted(it))
-        .ok_or_else(|| format!("the current {what} is not defined"))
+fn defined<T>(found: Option<T>, what: &str) -> Result<T, String> {
+    found.ok_or_else(|| format!("the current {what} is not defined"))
 }
 
-fn pem(data: &Option<String>, file: &Option<String>, what: &str) -> Result<String, String> {
+fn pem(data: Option<&str>, file: &Option<String>, what: &str) -> Result<String, String> {
     if let Some(data) = data {
         let bytes = STANDARD
             .decode(data.trim())
@@ -193,13 +138,12 @@ pub fn with_endpoint(text: &str, server: &str) -> Result<Option<String>, String>
 
 /// The server of the current context.
 pub fn current_server(text: &str) -> Result<String, String> {
-    let file: File = parse_file(text)?;
-    Ok(current(&file)?.1.server.clone())
+    defined(current(&parse_file(text)?)?.1.server.clone(), "server")
 }
 
 /// The server of the current context, if its cluster embeds one of these CAs.
 pub fn server_with_ca(text: &str, ca_pem: &str) -> Option<String> {
-    let file: File = parse_file(text).ok()?;
+    let file = parse_file(text).ok()?;
     let (_, cluster) = current(&file).ok()?;
     let data = cluster.certificate_authority_data.as_ref()?;
     let authority = STANDARD.decode(data.trim()).ok()?;
@@ -209,26 +153,28 @@ pub fn server_with_ca(text: &str, ca_pem: &str) -> Option<String> {
         || bundle::blocks(&String::from_utf8_lossy(&authority))
             .iter()
             .any(is_shared))
-    .then(|| cluster.server.clone())
+    .then(|| cluster.server.clone())?
 }
 
-fn current<Users>(file: &File<Users>) -> Result<(&ContextEntry, &Cluster), String> {
-    let name = &file.current_context;
-    let context = &find(&file.contexts, |it| it.name == *name, "context")?.context;
-    let cluster = find(&file.clusters, |it| it.name == context.cluster, "cluster")?;
-    Ok((context, &cluster.cluster))
+fn current(file: &File) -> Result<(&Context, &Cluster), String> {
+    let mut contexts = file.contexts.iter();
+    let context = contexts.find(|it| Some(&it.name) == file.current_context.as_ref());
+    let context = defined(context.and_then(|it| it.context.as_ref()), "context")?;
+    let cluster = file.clusters.iter().find(|it| it.name == context.cluster);
+    let cluster = defined(cluster.and_then(|it| it.cluster.as_ref()), "cluster")?;
+    Ok((context, cluster))
 }
 
 /// The names and servers of all clusters except the current context's.
-fn other_clusters(text: &str) -> Result<Vec<(String, String)>, String> {
-    let file: File = parse_file(text)?;
-    let (context, _) = current(&file)?;
-    let others = file.clusters.iter().filter(|it| it.name != context.cluster);
-    let servers = others.map(|it| (it.name.clone(), it.cluster.server.clone()));
+fn other_clusters(text: &str) -> Result<Vec<(String, Option<String>)>, String> {
+    let file = parse_file(text)?;
+    let own = current(&file)?.0.cluster.clone();
+    let others = file.clusters.into_iter().filter(|it| it.name != own);
+    let servers = others.map(|it| (it.name, it.cluster.and_then(|it| it.server)));
     Ok(servers.collect())
 }
 
-fn parse_file<Users: DeserializeOwned + Default>(text: &str) -> Result<File<Users>, String> {
+fn parse_file(text: &str) -> Result<File, String> {
     // The parser's error is dropped because it may quote a line that holds a private key.
     quorate_proto::yaml::from_str(text).map_err(|_| "not a kubeconfig".to_owned())
 }
@@ -263,7 +209,7 @@ pub fn with_server(text: &str, server: &str) -> String {
 /// Replaces the embedded CAs. kubeadm writes one cluster per file; of several, only those with the CAs of the current one change.
 pub fn with_ca(text: &str, ca_pem: &str) -> String {
     const KEY: &str = "certificate-authority-data: ";
-    let file: Option<File> = parse_file(text).ok();
+    let file = parse_file(text).ok();
     let of_context = file
         .as_ref()
         .and_then(|it| Some(current(it).ok()?.1.certificate_authority_data.as_deref()));

@@ -1,6 +1,6 @@
 //! Runs kubectl with admin.conf against this node's API server, bypassing the cluster endpoint.
 
-use super::api::local_endpoint;
+use super::client::local_endpoint;
 use crate::host::tool::Tool;
 use crate::net::http::authority;
 use crate::paths::Paths;

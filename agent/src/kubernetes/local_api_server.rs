@@ -1,6 +1,6 @@
 //! Finds the address of this node's API server in its static pod manifest.
 
-use super::api::local_endpoint;
+use super::client::local_endpoint;
 use super::kubeconfig::split_authority;
 use crate::paths::Paths;
 use crate::state::markers;

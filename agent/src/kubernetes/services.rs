@@ -1,11 +1,15 @@
 //! Reads LoadBalancer Services and the Secrets of the HTTPS certificate, and builds the patch of a Service's status.
 
-use super::api::Api;
-use super::types::{Metadata, Object, Secret};
+use super::calls::{path_exists, read_path};
+use super::prelude::*;
+use super::slim::Verbatim;
 use crate::host::files;
-use crate::json::{Verbatim, lenient_structs};
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
+use futures::StreamExt;
+use k8s_openapi::api::apps::v1::Deployment;
+use k8s_openapi::api::core::v1::{
+    self as corev1, LoadBalancerIngress, Namespace, Secret, Service, ServiceSpec,
+};
+use kube::api::{DynamicObject, ObjectList, WatchParams};
 use quorate_proto::entrances::{
     CERTIFICATE_SECRET, CHAIN_FILE, PROXY_PROTOCOL, SERVICE_CLASS, TRAEFIK_LAYOUT,
 };
@@ -13,11 +17,13 @@ use quorate_proto::v1::{
     CertificateSecret, Code, ListedService, Problem, ServiceListing, ServiceOwner, ServicePort,
     ServiceStatus, ServiceWatch,
 };
+use serde::Deserialize;
 use serde_json::{Value, json};
 
-pub const LOAD_BALANCERS: &str = "/api/v1/services?fieldSelector=spec.type%3DLoadBalancer";
-pub const TRAEFIK_DEPLOYMENT: &str = "/apis/apps/v1/namespaces/traefik/deployments/traefik";
-pub const MANAGED_BY: (&str, &str) = ("app.kubernetes.io/managed-by", "quorate");
+/// A field selector.
+pub const LOAD_BALANCERS: &str = "spec.type=LoadBalancer";
+/// The namespace and the name of its Deployment.
+pub const TRAEFIK: &str = "traefik";
 /// The oldest are reported. There are more of them than the load balancers take ports.
 const MAX_SERVICES: usize = 500;
 /// The condition whose message has the refusals.
@@ -42,126 +48,139 @@ const CILIUM_POOLS: [&str; 2] = [
     "/apis/cilium.io/v2alpha1/ciliumloadbalancerippools",
 ];
 
-lenient_structs! {
-    struct ServiceList { metadata: Metadata, items: Vec<Balanced> }
-    /// A Service, with the fields that concern its load balancer.
-    struct Balanced { metadata: Metadata, spec: BalancedSpec, status: BalancedStatus }
-    struct BalancedSpec {
-        r#type: String,
-        load_balancer_class: Option<String>,
-        load_balancer_source_ranges: Vec<String>,
-        health_check_node_port: u32,
-        session_affinity: String,
-        ip_families: Vec<String>,
-        ports: Vec<BalancedPort>,
-    }
-    struct BalancedPort { port: u32, node_port: u32, protocol: String }
-    struct BalancedStatus { load_balancer: Addresses, conditions: Vec<Verbatim<NamedCondition>> }
-    struct NamedCondition { r#type: String, message: String }
-    struct Addresses { ingress: Vec<Address> }
-    struct Address { ip: String, ip_mode: String, ports: Vec<BalancedPort> }
+/// A Service, with the status that concerns its load balancer.
+pub type Balanced = Slim<Service, ServiceSpec, BalancedStatus>;
+
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct BalancedStatus {
+    load_balancer: corev1::LoadBalancerStatus,
+    conditions: Vec<Verbatim<NamedCondition>>,
+}
+
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+struct NamedCondition {
+    r#type: String,
+    message: String,
 }
 
 /// Also returns the version of the list, from which a watch continues.
 pub async fn list(
-    api: &mut Api,
+    client: &Client,
     watch: &ServiceWatch,
 ) -> Result<(ServiceListing, String), Problem> {
+    let api = Api::<Balanced>::all(client.clone());
+    let list = api.list(&everything().fields(LOAD_BALANCERS)).await;
+    let list = list.map_err(client::problem)?;
     let unreadable = || Problem::new(Code::ApiRefused, "the Services cannot be listed");
-    let list: ServiceList = api.get(LOAD_BALANCERS).await?.ok_or_else(unreadable)?;
     let version = list.metadata.resource_version.ok_or_else(unreadable)?;
     let mut services = Vec::from_iter(list.items.iter().filter_map(Balanced::listed));
     services.sort_by_key(|service| service.created_unix);
     services.truncate(MAX_SERVICES);
+    let traefik = traefik_deployments(client).find(TRAEFIK).await?;
     let mut listing = ServiceListing {
         services,
-        other_controller: other_controller(api).await?.unwrap_or_default().to_owned(),
+        other_controller: other_controller(client)
+            .await?
+            .unwrap_or_default()
+            .to_owned(),
         secrets: Vec::new(),
-        traefik_layout: traefik_layout(&api.get_or_empty(TRAEFIK_DEPLOYMENT).await?).to_owned(),
+        traefik_layout: traefik.as_ref().map_or("", traefik_layout).to_owned(),
     };
     for namespace in &watch.certificate_namespaces {
-        listing.secrets.extend(secret(api, namespace).await?);
+        listing.secrets.extend(secret(client, namespace).await?);
     }
     Ok((listing, version))
 }
 
-async fn other_controller(api: &mut Api) -> Result<Option<&'static str>, Problem> {
+/// Returns when one of the Services has changed since this version of their list, or when the watch ends. The caller limits the time.
+pub async fn await_change(client: &Client, version: &str) -> Result<(), Problem> {
+    let params = WatchParams::default()
+        .fields(LOAD_BALANCERS)
+        .disable_bookmarks();
+    let api = Api::<Slim<Service>>::all(client.clone());
+    let events = api.watch(&params, version).await.map_err(client::problem)?;
+    std::pin::pin!(events).next().await;
+    Ok(())
+}
+
+async fn other_controller(client: &Client) -> Result<Option<&'static str>, Problem> {
     for (name, path) in CONTROLLERS {
-        if api.exists(path).await? {
+        if path_exists(client, path).await? {
             return Ok(Some(name));
         }
     }
     for path in CILIUM_POOLS {
-        if !api.list::<Object>(path).await?.is_empty() {
+        let pools = read_path::<ObjectList<Slim<DynamicObject>>>(client, path).await?;
+        if pools.is_some_and(|it| !it.items.is_empty()) {
             return Ok(Some("Cilium"));
         }
     }
     Ok(None)
 }
 
-/// Empty for a Traefik that quorate has not installed.
-pub fn traefik_layout(deployment: &Object) -> &str {
-    deployment.metadata.annotations.text(TRAEFIK_LAYOUT)
+pub fn traefik_deployments(client: &Client) -> Api<Slim<Deployment>> {
+    Api::namespaced(client.clone(), TRAEFIK)
 }
 
-pub fn secrets_path(namespace: &str) -> String {
-    format!("/api/v1/namespaces/{namespace}/secrets")
+/// Empty for a Traefik that quorate has not installed.
+pub fn traefik_layout(deployment: &Slim<Deployment>) -> &str {
+    deployment.annotation(TRAEFIK_LAYOUT).unwrap_or_default()
 }
 
 /// `None` if the namespace takes no objects.
-async fn secret(api: &mut Api, namespace: &str) -> Result<Option<CertificateSecret>, Problem> {
+async fn secret(client: &Client, namespace: &str) -> Result<Option<CertificateSecret>, Problem> {
     let mut found = CertificateSecret {
         namespace: namespace.to_owned(),
         ..CertificateSecret::default()
     };
-    let path = format!("{}/{CERTIFICATE_SECRET}", secrets_path(namespace));
-    let Some(secret) = api.get::<Secret>(&path).await? else {
-        let path = format!("/api/v1/namespaces/{namespace}");
-        let object = api.get::<Object>(&path).await?;
-        return Ok(object
-            .filter(|object| !object.metadata.is_terminating())
-            .map(|_| found));
+    let secrets = Api::<Secret>::namespaced(client.clone(), namespace);
+    let Some(secret) = secrets.find(CERTIFICATE_SECRET).await? else {
+        let namespaces = Api::<Slim<Namespace>>::all(client.clone());
+        let object = namespaces.find(namespace).await?;
+        return Ok(object.filter(|it| !it.is_terminating()).map(|_| found));
     };
-    let chain = STANDARD.decode(secret.data.text(CHAIN_FILE));
-    found.digest = files::sha256(chain.unwrap_or_default().as_slice()).unwrap_or_default();
-    found.foreign = !is_ours(&secret.metadata);
+    let chain = secret.data.as_ref().and_then(|it| it.get(CHAIN_FILE));
+    found.digest = files::sha256(chain.map_or(&[][..], |it| &it.0)).unwrap_or_default();
+    found.foreign = !secret.is_own();
     Ok(Some(found))
 }
 
-pub fn is_ours(metadata: &Metadata) -> bool {
-    metadata.labels.text(MANAGED_BY.0) == MANAGED_BY.1
+/// The API server admits no negative port.
+fn port_number(port: i32) -> u32 {
+    port.unsigned_abs()
 }
 
 impl Balanced {
     /// `None` for another class.
     pub fn listed(&self) -> Option<ListedService> {
-        let metadata = &self.metadata;
         let spec = &self.spec;
         let owner = match spec.load_balancer_class.as_deref() {
-            _ if spec.r#type != "LoadBalancer" => return None,
+            _ if text(&spec.type_) != "LoadBalancer" => return None,
             Some(SERVICE_CLASS) => ServiceOwner::Quorate,
             Some(_) => return None,
             None if self.is_taken() => ServiceOwner::Other,
             None => ServiceOwner::Unspecified,
         };
-        let lacks = |family: &str| {
-            !spec.ip_families.is_empty() && spec.ip_families.iter().all(|own| own != family)
+        let families = items(&spec.ip_families);
+        let lacks = |family: &str| !families.is_empty() && families.iter().all(|own| own != family);
+        let port = |port: &corev1::ServicePort| ServicePort {
+            port: port_number(port.port),
+            node_port: port.node_port.map_or(0, port_number),
+            protocol: text(&port.protocol).to_owned(),
         };
-        let port = |port: &BalancedPort| ServicePort {
-            port: port.port,
-            node_port: port.node_port,
-            protocol: port.protocol.clone(),
-        };
+        let created = self.metadata.creation_timestamp.timestamp();
         Some(ListedService {
-            name: format!("{}/{}", metadata.namespace, metadata.name),
-            uid: metadata.uid.clone(),
-            created_unix: metadata.creation_timestamp.map_or(0, |at| at.as_second()),
+            name: self.qualified_name(),
+            uid: self.uid().unwrap_or_default(),
+            created_unix: created.map_or(0, |at| at.as_second()),
             owner: owner.into(),
-            ports: spec.ports.iter().map(port).collect(),
+            ports: items(&spec.ports).iter().map(port).collect(),
             source_ranges: self.source_ranges(),
-            health_port: spec.health_check_node_port,
-            proxy_protocol: metadata.annotations.text(PROXY_PROTOCOL) == "true",
-            client_affinity: spec.session_affinity == "ClientIP",
+            health_port: spec.health_check_node_port.map_or(0, port_number),
+            proxy_protocol: self.annotation(PROXY_PROTOCOL) == Some("true"),
+            client_affinity: text(&spec.session_affinity) == "ClientIP",
             lacks_ipv4: lacks("IPv4"),
             lacks_ipv6: lacks("IPv6"),
             status: Some(self.own_status()),
@@ -169,8 +188,11 @@ impl Balanced {
     }
 
     fn source_ranges(&self) -> Vec<String> {
-        let annotation = self.metadata.annotations.text(RANGES_ANNOTATION).trim();
-        match &self.spec.load_balancer_source_ranges[..] {
+        let annotation = self
+            .annotation(RANGES_ANNOTATION)
+            .unwrap_or_default()
+            .trim();
+        match items(&self.spec.load_balancer_source_ranges) {
             [] if annotation.is_empty() => Vec::new(),
             [] => annotation.split(',').map(str::to_owned).collect(),
             ranges => ranges.to_vec(),
@@ -178,27 +200,32 @@ impl Balanced {
     }
 
     fn is_taken(&self) -> bool {
-        let mut finalizers = self.metadata.finalizers.iter();
+        let mut finalizers = self.finalizers().iter();
         finalizers.any(|finalizer| finalizer == CLOUD_FINALIZER) || self.has_foreign_address()
+    }
+
+    fn addresses(&self) -> &[LoadBalancerIngress] {
+        items(&self.status.load_balancer.ingress)
     }
 
     /// quorate's addresses have the mode Proxy and a list of ports. No controller is known to write both.
     fn has_foreign_address(&self) -> bool {
-        let mut addresses = self.status.load_balancer.ingress.iter();
-        addresses.any(|address| address.ip_mode != "Proxy" || address.ports.is_empty())
+        let mut addresses = self.addresses().iter();
+        addresses
+            .any(|address| text(&address.ip_mode) != "Proxy" || items(&address.ports).is_empty())
     }
 
     fn own_status(&self) -> ServiceStatus {
         let addresses = match self.has_foreign_address() {
             true => &[][..],
-            false => &self.status.load_balancer.ingress,
+            false => self.addresses(),
         };
         let conditions = self.status.conditions.iter();
         let refused = conditions.filter(|condition| condition.r#type == REFUSED);
-        let ports = addresses.iter().take(1).flat_map(|address| &address.ports);
+        let ports = addresses.iter().take(1).flat_map(|it| items(&it.ports));
         ServiceStatus {
-            addresses: addresses.iter().map(|it| it.ip.clone()).collect(),
-            ports: ports.map(|it| it.port).collect(),
+            addresses: addresses.iter().map(|it| text(&it.ip).to_owned()).collect(),
+            ports: ports.map(|it| port_number(it.port)).collect(),
             refusals: refused
                 .flat_map(|condition| condition.message.split(BETWEEN_REFUSALS))
                 .map(str::to_owned)
@@ -226,18 +253,19 @@ impl Balanced {
             let addresses = Value::from_iter(wanted.addresses.iter().map(address));
             status["loadBalancer"] = json!({"ingress": addresses});
         }
-        self.metadata.unless_changed(json!({"status": status}))
+        self.unless_changed(json!({"status": status}))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::kubernetes::testing::object;
 
     fn service(metadata: Value, spec: Value, status: Value) -> Balanced {
         let mut service = json!({"metadata": metadata, "spec": spec, "status": status});
         service["spec"]["type"] = json!("LoadBalancer");
-        service.into()
+        object(service)
     }
 
     #[test]
@@ -279,7 +307,7 @@ mod tests {
         let before = service(json!({}), json!({}), json!({"conditions": [other]}));
         let patch = before.status_patch(&wanted, "now");
         assert_eq!(patch["status"]["conditions"][0], other);
-        assert_eq!(Balanced::from(patch).own_status(), wanted);
+        assert_eq!(object::<Balanced>(patch).own_status(), wanted);
 
         let foreign = json!({"loadBalancer": {"ingress": [{"ip": "192.0.2.9"}]}});
         let patch = service(json!({}), json!({}), foreign).status_patch(&Default::default(), "");

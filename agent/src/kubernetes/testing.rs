@@ -1,8 +1,6 @@
 //! A fake API server that keeps objects in memory, supports merge patches with resource versions, and requires mutual TLS.
 
-use super::api::Api;
 use crate::host::files;
-use crate::net::http;
 use crate::paths::Paths;
 use crate::testing::fixtures::{ca, issue};
 use crate::testing::temp_root::temp_paths;
@@ -20,6 +18,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use tokio::net::TcpListener;
+use tokio::task::AbortHandle;
 use tokio_rustls::TlsAcceptor;
 
 /// As kubeadm writes it. The CA, the certificate and the key are `ca`, `crt` and `key`.
@@ -59,6 +58,8 @@ pub struct FakeApi {
     pub paths: Paths,
     objects: Arc<Mutex<BTreeMap<String, Value>>>,
     hooks: Arc<Mutex<Hooks>>,
+    /// One task for each connection that was accepted.
+    connections: Arc<Mutex<Vec<AbortHandle>>>,
     _root: tempfile::TempDir,
 }
 
@@ -88,10 +89,12 @@ impl FakeApi {
             paths,
             objects: Arc::default(),
             hooks: Arc::default(),
+            connections: Arc::default(),
             _root: root,
         };
         let objects = api.objects.clone();
         let hooks = api.hooks.clone();
+        let connections = api.connections.clone();
         let acceptor = TlsAcceptor::from(Arc::new(config));
         tokio::spawn(async move {
             while let Ok((tcp, _)) = listener.accept().await {
@@ -102,18 +105,26 @@ impl FakeApi {
                 let hooks = hooks.clone();
                 let service =
                     service_fn(move |request| answer(request, objects.clone(), hooks.clone()));
-                tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(tls), service));
+                let serving = tokio::spawn(
+                    http1::Builder::new().serve_connection(TokioIo::new(tls), service),
+                );
+                connections
+                    .lock()
+                    .expect("lock")
+                    .push(serving.abort_handle());
             }
         });
         api
     }
 
-    pub fn client(&self) -> Api {
-        Api::new(&self.paths).expect("kubeconfigs")
-    }
-
     pub fn kube(&self) -> kube::Client {
         super::client::admin(&self.paths).expect("kubeconfigs")
+    }
+
+    /// Returns how many connections were accepted since the last call.
+    pub fn close_connections(&self) -> usize {
+        let mut connections = self.connections.lock().expect("lock");
+        connections.drain(..).inspect(AbortHandle::abort).count()
     }
 
     /// Answers each GET of this path with this status and body, whatever its query.
@@ -391,14 +402,6 @@ pub fn merge(object: &mut Value, patch: &Value) {
 
 pub fn object<K: serde::de::DeserializeOwned>(json: Value) -> K {
     serde_json::from_value(json).expect("an object of its kind")
-}
-
-pub fn response(status: u16, body: &'static str) -> http::Response {
-    http::Response {
-        status,
-        body: body.into(),
-        ..http::Response::default()
-    }
 }
 
 /// A kubeconfig without credentials whose current context points to `server`.

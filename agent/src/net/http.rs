@@ -1,10 +1,10 @@
-//! A small HTTP client with limits on time and response size. A connection serves several calls in sequence.
+//! A small client for HTTP GETs, with limits on time and response size. A connection serves several calls in sequence.
 
 use bytes::Bytes;
-use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
+use http_body_util::{BodyExt, Empty, LengthLimitError, Limited};
 use hyper::body::Incoming;
 use hyper::client::conn::http1::{self, SendRequest};
-use hyper::{HeaderMap, Method, Request, header};
+use hyper::{HeaderMap, Request, header};
 use hyper_util::rt::TokioIo;
 use quorate_proto::v1::{Code, Endpoint, Problem};
 use rustls::ClientConfig;
@@ -35,20 +35,15 @@ impl Target {
 
 #[derive(Clone)]
 pub struct Call<'a> {
-    pub method: Method,
     pub path: &'a str,
     pub accept: &'a str,
-    /// JSON, which for a PATCH is a merge patch.
-    pub body: Option<Bytes>,
 }
 
 impl<'a> Call<'a> {
     pub fn get(path: &'a str) -> Self {
         Call {
-            method: Method::GET,
             path,
             accept: "application/json",
-            body: None,
         }
     }
 }
@@ -57,8 +52,6 @@ impl<'a> Call<'a> {
 pub struct Response {
     pub status: u16,
     pub body: Bytes,
-    /// The texts of the Warning headers.
-    pub warnings: Vec<String>,
     pub retry_after: Option<Duration>,
 }
 
@@ -70,7 +63,7 @@ impl Response {
 
 /// An open connection, which serves one call at a time.
 pub struct Connection {
-    sender: SendRequest<Full<Bytes>>,
+    sender: SendRequest<Empty<Bytes>>,
     authority: String,
 }
 
@@ -140,7 +133,7 @@ impl Connection {
     }
 
     fn location(&self, call: &Call<'_>) -> String {
-        format!("{} {}{}", call.method, self.authority, call.path)
+        format!("GET {}{}", self.authority, call.path)
     }
 
     async fn send(
@@ -148,21 +141,11 @@ impl Connection {
         call: Call<'_>,
         location: &str,
     ) -> Result<hyper::Response<Incoming>, Problem> {
-        let content_type = match call.method == Method::PATCH {
-            true => "application/merge-patch+json",
-            false => "application/json",
-        };
-        let mut request = Request::builder()
-            .method(call.method)
-            .uri(call.path)
+        let request = Request::get(call.path)
             .header(header::HOST, &self.authority)
             .header(header::ACCEPT, call.accept)
-            .header(header::USER_AGENT, "quorate-agent");
-        if call.body.is_some() {
-            request = request.header(header::CONTENT_TYPE, content_type);
-        }
-        let request = request
-            .body(Full::new(call.body.unwrap_or_default()))
+            .header(header::USER_AGENT, "quorate-agent")
+            .body(Empty::new())
             .map_err(|error| unreachable(location, error))?;
         let sent = self.sender.send_request(request).await;
         sent.map_err(|error| not_sent(location, &error))
@@ -174,19 +157,6 @@ impl Connection {
             let answer = self.send(call, &location).await?;
             let status = answer.status().as_u16();
             let retry_after = retry_after(answer.headers());
-            let warnings = answer.headers().get_all(header::WARNING).iter();
-            let warnings = warnings
-                .filter_map(|it| {
-                    Some(
-                        it.to_str()
-                            .ok()?
-                            .split_once('"')?
-                            .1
-                            .strip_suffix('"')?
-                            .replace("\\\"", "\""),
-                    )
-                })
-                .collect();
             let body = Limited::new(answer.into_body(), MAX_RESPONSE_BYTES)
                 .collect()
                 .await
@@ -195,7 +165,6 @@ impl Connection {
             Ok(Response {
                 status,
                 body,
-                warnings,
                 retry_after,
             })
         };

@@ -2,7 +2,7 @@
 //! etcd part of the same report. After a failed call, it therefore has to pass a short handshake before it is called again.
 
 use super::kube::TIMEOUT;
-use crate::kubernetes::api;
+use crate::kubernetes::client;
 use crate::net::http::Connection;
 use crate::paths::Paths;
 use quorate_proto::v1::{KubeView, Problem};
@@ -27,7 +27,7 @@ impl StartupProbe {
             return Ok(());
         }
         let began = Instant::now();
-        let opened = Connection::open(&api::target(paths)?, timeout).await;
+        let opened = Connection::open(&client::admin_target(paths)?, timeout).await;
         self.timeout = match &opened {
             Ok(_) => None,
             Err(_) if began.elapsed() < timeout => Some(INITIAL_TIMEOUT),

@@ -2,9 +2,9 @@
 //! the background, and a report carries the last result.
 
 use crate::findings::warning;
-use crate::kubernetes::api::Api;
 use crate::kubernetes::health::findings;
 use crate::kubernetes::kubeconfig::Kubeconfig;
+use crate::observe::LocalApi;
 use crate::paths::Paths;
 use quorate_proto::v1::{CheckName, Code, Finding, KubeView, Markers, Problem, Severity};
 use std::time::{Duration, Instant};
@@ -35,7 +35,13 @@ pub struct Components {
 
 impl Components {
     /// Fills in the components on a control plane that has joined and whose API server is ready.
-    pub async fn fill(&mut self, paths: &Paths, markers: &Markers, view: Option<&mut KubeView>) {
+    pub async fn fill(
+        &mut self,
+        paths: &Paths,
+        local: &LocalApi,
+        markers: &Markers,
+        view: Option<&mut KubeView>,
+    ) {
         let Some(view) = view.filter(|it| it.api_ready && !markers.finished.is_empty()) else {
             *self = Components::default();
             return;
@@ -43,7 +49,7 @@ impl Components {
         // The status right after `apply` must not show the state from before it.
         let applied = self.started.is_some() && self.manifests != markers.manifests;
         if applied {
-            self.start(paths, markers);
+            self.start(paths, local, markers);
         }
         if let Some(task) = self.task.as_mut().filter(|it| applied || it.is_finished())
             && let Ok(reading) = timeout(WAIT_AFTER_APPLY, task).await
@@ -55,7 +61,7 @@ impl Components {
                 .started
                 .is_none_or(|it| it.elapsed() >= self.interval())
         {
-            self.start(paths, markers);
+            self.start(paths, local, markers);
         }
         view.own_components.clone_from(&self.last.own);
         view.cluster_components.clone_from(&self.last.cluster);
@@ -70,8 +76,8 @@ impl Components {
         }
     }
 
-    fn start(&mut self, paths: &Paths, markers: &Markers) {
-        let paths = paths.clone();
+    fn start(&mut self, paths: &Paths, local: &LocalApi, markers: &Markers) {
+        let (paths, local) = (paths.clone(), local.clone());
         self.task = Some(AbortOnDropHandle::new(tokio::spawn(async move {
             let late = |_| {
                 Err(Problem::new(
@@ -79,7 +85,7 @@ impl Components {
                     "kube-apiserver did not respond in time",
                 ))
             };
-            let reading = timeout(READ_TIMEOUT, read(&paths)).await;
+            let reading = timeout(READ_TIMEOUT, read(&paths, local)).await;
             reading.unwrap_or_else(late).unwrap_or_else(unknown)
         })));
         self.started = Some(Instant::now());
@@ -87,10 +93,10 @@ impl Components {
     }
 }
 
-async fn read(paths: &Paths) -> Result<Reading, Problem> {
-    let api = Api::new(paths)?;
-    let own = findings::check_node(&api.kube(), paths, &node_name(paths)?).await?;
-    let (cluster, addons) = findings::check_cluster_and_addons(&api.kube(), paths).await?;
+async fn read(paths: &Paths, local: LocalApi) -> Result<Reading, Problem> {
+    let client = local?;
+    let own = findings::check_node(&client, paths, &node_name(paths)?).await?;
+    let (cluster, addons) = findings::check_cluster_and_addons(&client, paths).await?;
     Ok(Reading {
         own,
         cluster,
@@ -140,14 +146,20 @@ mod tests {
         };
         let mut components = Components::default();
         let mut markers = Markers::default();
-        components.fill(&api.paths, &markers, Some(&mut view)).await;
+        components
+            .fill(&api.paths, &Ok(api.kube()), &markers, Some(&mut view))
+            .await;
         assert!(components.task.is_none());
 
         markers.finished = "joined".to_owned();
-        components.fill(&api.paths, &markers, Some(&mut view)).await;
+        components
+            .fill(&api.paths, &Ok(api.kube()), &markers, Some(&mut view))
+            .await;
         assert_eq!(view.own_components, [], "a report does not wait");
         markers.manifests = "applied".to_owned();
-        components.fill(&api.paths, &markers, Some(&mut view)).await;
+        components
+            .fill(&api.paths, &Ok(api.kube()), &markers, Some(&mut view))
+            .await;
         assert_eq!(view.own_components[0].severity(), Severity::Warning);
     }
 }

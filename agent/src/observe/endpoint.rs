@@ -13,6 +13,7 @@ use crate::etcd::EtcdAccess;
 use crate::kubernetes::endpoint::HostPort;
 use crate::kubernetes::kubeconfig::split_url;
 use crate::kubernetes::local_api_server;
+use crate::observe::LocalApi;
 use crate::paths::Paths;
 use connections::Connections;
 use dns::DnsCache;
@@ -42,6 +43,7 @@ pub async fn view(
     pace: &Pace,
     changed: Changed,
     api_probe: &Result<(), Problem>,
+    local: &LocalApi,
     memory: &mut EndpointCache,
 ) -> EndpointView {
     let own = local_api_server::api_server(paths);
@@ -61,7 +63,7 @@ pub async fn view(
             .count(paths, markers, pace, local_server.as_ref()),
         memory
             .objects
-            .view(paths, own.is_some() && api_probe.is_ok(), pace, changed),
+            .view(local, own.is_some() && api_probe.is_ok(), pace, changed),
         memory.user_kubeconfigs.view(paths),
         memory.resolved.view(&places),
     );
@@ -113,6 +115,7 @@ mod tests {
             &pace,
             Changed::Nothing,
             &Ok(()),
+            &Ok(api.kube()),
             &mut memory,
         )
         .await;

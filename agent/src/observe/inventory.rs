@@ -4,8 +4,8 @@
 use crate::findings::warning;
 use crate::host::files;
 use crate::kubeadm::lost_manifests;
-use crate::kubernetes::api::Api;
 use crate::kubernetes::inventory::{self, copies::Copies};
+use crate::observe::LocalApi;
 use crate::paths::Paths;
 use quorate_proto::v1::{CheckName, Code, Inventory, KubeView, Markers, MissingObject, Problem};
 use std::time::{Duration, Instant};
@@ -30,6 +30,7 @@ impl InventoryCache {
     pub async fn fill(
         &mut self,
         paths: &Paths,
+        local: &LocalApi,
         markers: &Markers,
         after_order: bool,
         view: Option<&mut KubeView>,
@@ -59,7 +60,7 @@ impl InventoryCache {
         }
         let is_due = after_order || self.due.is_none_or(|due| due <= Instant::now());
         if is_due && self.task.is_none() {
-            let reading = read(paths.clone(), markers.cluster_id.clone());
+            let reading = read(paths.clone(), local.clone(), markers.cluster_id.clone());
             self.task = Some(AbortOnDropHandle::new(tokio::spawn(reading)));
         }
         // A single failure is routine while an API server restarts.
@@ -78,11 +79,11 @@ impl InventoryCache {
     }
 }
 
-async fn read(paths: Paths, cluster_id: String) -> Option<(Inventory, Duration)> {
-    let mut api = Api::new(&paths).ok()?;
+async fn read(paths: Paths, local: LocalApi, cluster_id: String) -> Option<(Inventory, Duration)> {
+    let client = local.ok()?;
     let mut copies = Copies::load(&paths, &cluster_id);
     let began = Instant::now();
-    let missing = timeout(READ_TIMEOUT, inventory::missing(&mut api, &mut copies))
+    let missing = timeout(READ_TIMEOUT, inventory::missing(&client, &mut copies))
         .await
         .ok()?
         .ok()?;

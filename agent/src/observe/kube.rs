@@ -1,17 +1,17 @@
-//! Reports the state of the local API server and kubelet and, on a control plane, the list of nodes. All calls use one connection to the
-//! local API server. The list is requested as a table, which is much smaller than the Node objects.
+//! Reports the state of the local API server and kubelet and, on a control plane, the list of nodes. The list
+//! is requested as a table, which is much smaller than the Node objects.
 
 pub mod dns;
 
-use crate::json::{from_bytes, lenient_structs};
 use crate::kubeadm::encryption;
-use crate::kubernetes::api;
+use crate::kubernetes::calls::get;
 use crate::kubernetes::kubelet_probe::kubelet_health;
-use crate::kubernetes::objects::nodes::node_path;
-use crate::kubernetes::types::Node;
-use crate::net::http::{Call, Connection, Response};
+use crate::kubernetes::prelude::*;
+use crate::observe::LocalApi;
 use crate::paths::Paths;
+use k8s_openapi::api::core::v1::Node;
 use quorate_proto::v1::{Code, KubeNode, KubeView, Markers, Problem};
+use serde::Deserialize;
 use serde_json::Value;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -23,28 +23,34 @@ const MAX_REASONS: usize = 4;
 const NODES: &str = "/api/v1/nodes?includeObject=None&resourceVersion=0";
 const TABLE: &str = "application/json;as=Table;v=v1;g=meta.k8s.io";
 
-lenient_structs! {
-    struct Version { git_version: String }
-    struct Table { column_definitions: Vec<Column>, rows: Option<Vec<Row>> }
-    struct Column { name: String }
-    struct Row { cells: Vec<Value> }
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Table {
+    column_definitions: Vec<Column>,
+    rows: Vec<Row>,
 }
 
-/// Returns `None` if the node is not in a Kubernetes cluster. If `api_probe` is an error, the API server is not called.
-pub async fn view(
-    paths: &Paths,
-    markers: &Markers,
-    api_probe: &Result<(), Problem>,
-) -> Option<KubeView> {
+#[derive(Deserialize)]
+struct Column {
+    name: String,
+}
+
+#[derive(Deserialize)]
+struct Row {
+    cells: Vec<Value>,
+}
+
+/// Returns `None` if the node is not in a Kubernetes cluster.
+pub async fn view(paths: &Paths, markers: &Markers, local: &LocalApi) -> Option<KubeView> {
     let control_plane = paths.kubernetes("admin.conf").exists();
     let kubelet_expected = paths.kubernetes("kubelet.conf").exists();
     if markers.cluster_id.is_empty() || !(control_plane || kubelet_expected) {
         return None;
     }
     let (kubelet, api) = tokio::join!(kubelet_health(TIMEOUT), async {
-        match api_probe {
-            Ok(()) if control_plane => api_view(paths).await,
-            Ok(()) => KubeView::default(),
+        match local {
+            _ if !control_plane => KubeView::default(),
+            Ok(client) => api_view(client).await,
             Err(problem) => KubeView {
                 api_problem: Some(problem.clone()),
                 ..KubeView::default()
@@ -58,9 +64,9 @@ pub async fn view(
     })
 }
 
-async fn api_view(paths: &Paths) -> KubeView {
+async fn api_view(client: &Client) -> KubeView {
     let mut view = KubeView::default();
-    view.api_problem = match timeout(TIMEOUT, query(paths, &mut view)).await {
+    view.api_problem = match timeout(TIMEOUT, query(client, &mut view)).await {
         Ok(result) => result.err(),
         Err(_) => Some(Problem::new(
             Code::NoAnswer,
@@ -71,47 +77,41 @@ async fn api_view(paths: &Paths) -> KubeView {
 }
 
 /// Fills in the view. Values that were read before an error are kept.
-async fn query(paths: &Paths, view: &mut KubeView) -> Result<(), Problem> {
-    let mut connection = Connection::open(&api::target(paths)?, TIMEOUT).await?;
-    let ready = connection.call(Call::get("/readyz"), TIMEOUT).await?;
-    if !ready.success() {
-        return Err(not_ready(&ready));
+async fn query(client: &Client, view: &mut KubeView) -> Result<(), Problem> {
+    let ready = client.send(get("/readyz", "*/*")?.map(Into::into)).await;
+    let (head, body) = ready.map_err(client::problem)?.into_parts();
+    let body = body.collect_bytes().await.map_err(client::problem)?;
+    if !head.status.is_success() {
+        return Err(not_ready(head.status.as_u16(), &body));
     }
     view.api_ready = true;
-    let version = connection.call(Call::get("/version"), TIMEOUT).await?;
-    view.api_version = from_bytes::<Version>(&version.body).git_version;
-    let call = Call {
-        accept: TABLE,
-        ..Call::get(NODES)
-    };
-    let answer = connection.call(call, TIMEOUT).await?;
-    view.nodes = nodes(&from_bytes(&answer.body)).ok_or_else(|| {
-        Problem::new(
-            Code::NodesUnknown,
-            format!(
-                "cannot list nodes: kube-apiserver returned HTTP {}",
-                answer.status
-            ),
-        )
-    })?;
+    let version = client.apiserver_version().await;
+    view.api_version = version.map_err(client::problem)?.git_version;
+    let unknown = |why: &str| Problem::new(Code::NodesUnknown, format!("cannot list nodes: {why}"));
+    let table = client.request(get(NODES, TABLE)?).await;
+    let table = table.map_err(|error| unknown(&client::problem(error).what))?;
+    view.nodes = nodes(&table).ok_or_else(|| unknown("the table lacks a column"))?;
     view.nodes_known = true;
+    let objects = Api::<Node>::all(client.clone());
     for node in view
         .nodes
         .iter_mut()
         .filter(|node| !node.ready)
         .take(MAX_REASONS)
     {
-        let answer = connection
-            .call(Call::get(&node_path(&node.name)), TIMEOUT)
-            .await?;
-        node.reason = reason(&from_bytes(&answer.body));
+        node.reason = objects
+            .find(&node.name)
+            .await?
+            .as_ref()
+            .map(reason)
+            .unwrap_or_default();
     }
     Ok(())
 }
 
 /// Builds a problem that lists the failed checks of `/readyz`.
-fn not_ready(answer: &Response) -> Problem {
-    let text = String::from_utf8_lossy(&answer.body);
+fn not_ready(status: u16, body: &[u8]) -> Problem {
+    let text = String::from_utf8_lossy(body);
     let failed: Vec<&str> = text
         .lines()
         .filter_map(|line| line.strip_prefix("[-]"))
@@ -119,10 +119,7 @@ fn not_ready(answer: &Response) -> Problem {
         .collect();
     let mut problem = Problem::new(
         Code::ApiNotReady,
-        format!(
-            "kube-apiserver is not ready: /readyz returned HTTP {}",
-            answer.status
-        ),
+        format!("kube-apiserver is not ready: /readyz returned HTTP {status}"),
     );
     if !failed.is_empty() {
         problem = problem.because(format!("failed checks: {}", failed.join(", ")));
@@ -138,8 +135,9 @@ fn nodes(table: &Table) -> Option<Vec<KubeNode>> {
     let status = column("Status")?;
     let version = column("Version")?;
     let addresses = [column("Internal-IP"), column("External-IP")];
-    let rows = table.rows.as_ref()?;
-    rows.iter()
+    table
+        .rows
+        .iter()
         .map(|row| {
             let cell = |index: usize| row.cells.get(index)?.as_str();
             let words: Vec<&str> = cell(status)?.split(',').collect();
@@ -163,8 +161,8 @@ fn nodes(table: &Table) -> Option<Vec<KubeNode>> {
 
 /// The reason and message of the node's Ready condition.
 fn reason(node: &Node) -> String {
-    let ready = node.status.conditions.ready().cloned().unwrap_or_default();
-    match (ready.reason.as_str(), ready.message.as_str()) {
+    let ready = node.condition("Ready").cloned().unwrap_or_default();
+    match (text(&ready.reason), text(&ready.message)) {
         ("", message) => message.to_owned(),
         (reason, "") => reason.to_owned(),
         (reason, message) => format!("{reason}: {message}"),

@@ -2,9 +2,8 @@
 //! read, so that the agent's share of a core does not grow.
 
 use crate::findings::warning;
-use crate::kubernetes::api::Api;
 use crate::kubernetes::health::{fragile, nodes};
-use crate::paths::Paths;
+use crate::observe::LocalApi;
 use quorate_proto::v1::{
     CheckName, Claim, ClaimPhase, Code, Finding, KubeNode, KubeView, Markers, Problem, StorageView,
 };
@@ -74,7 +73,7 @@ pub struct Listings {
 
 impl Listings {
     /// Fills in the view of a control plane that has joined, and the fragile workloads and the users of claims if it reports on storage.
-    pub async fn fill(&mut self, paths: &Paths, markers: &Markers, view: Option<&mut KubeView>) {
+    pub async fn fill(&mut self, local: &LocalApi, markers: &Markers, view: Option<&mut KubeView>) {
         let Some(view) = view.filter(|view| view.nodes_known && !markers.finished.is_empty())
         else {
             // These would be out of date when the API server returns.
@@ -85,13 +84,13 @@ impl Listings {
             self.nodes.clone_from(&view.nodes);
             (self.pressures.due, self.stuck_pods.due, self.fragile.due) = (None, None, None);
         }
-        let own = paths.clone();
+        let own = local.clone();
         self.pressures
-            .advance(async move { nodes::pressures(&Api::new(&own)?.kube()).await })
+            .advance(async move { nodes::pressures(&own?).await })
             .await;
-        let own = paths.clone();
+        let own = local.clone();
         self.stuck_pods
-            .advance(async move { nodes::stuck_pods(&Api::new(&own)?.kube()).await })
+            .advance(async move { nodes::stuck_pods(&own?).await })
             .await;
         if !self.stuck_pods.last.is_empty() {
             self.stuck_pods.due = self
@@ -100,7 +99,7 @@ impl Listings {
                 .min(Some(Instant::now() + MAX_REST_WHILE_STUCK));
         }
         match &mut view.storage {
-            Some(storage) => self.fill_storage(paths, storage).await,
+            Some(storage) => self.fill_storage(local, storage).await,
             None => self.fragile = Listing::default(),
         }
         match self
@@ -126,11 +125,11 @@ impl Listings {
         }
     }
 
-    async fn fill_storage(&mut self, paths: &Paths, storage: &mut StorageView) {
-        let own = paths.clone();
+    async fn fill_storage(&mut self, local: &LocalApi, storage: &mut StorageView) {
+        let own = local.clone();
         let nodes = self.nodes.clone();
         self.fragile
-            .advance(async move { fragile::read(&Api::new(&own)?.kube(), &nodes).await })
+            .advance(async move { fragile::read(&own?, &nodes).await })
             .await;
         storage.fragile.clone_from(&self.fragile.last.fragile);
         if self.fragile.problem.is_none() {

@@ -1,13 +1,12 @@
 //! Notices that the Node has another pod subnet than the machine uses, as after its kubelet has registered a deleted Node again.
 
 use crate::host::files;
-use crate::kubeadm::kubelet::{kubelet_target, node_name};
-use crate::kubernetes::api::{Api, cached};
-use crate::kubernetes::objects::nodes::node_path;
-use crate::kubernetes::types::Node;
+use crate::kubeadm::kubelet::node_name;
+use crate::kubernetes::prelude::*;
 use crate::net::interfaces;
 use crate::paths::Paths;
 use ipnet::IpNet;
+use k8s_openapi::api::core::v1::{Node, NodeSpec};
 use quorate_proto::v1::KubeView;
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
@@ -45,8 +44,8 @@ impl PodSubnet {
 
 async fn read(paths: Paths) -> Option<String> {
     let name = node_name(&paths)?;
-    let mut api = Api::at(kubelet_target(&paths)?);
-    let node: Node = api.get(&cached(&node_path(&name))).await.ok()??;
+    let nodes = Api::<Slim<Node, NodeSpec>>::all(client::kubelet(&paths).ok()?);
+    let node = nodes.find_cached(&name).await.ok()??;
     let own = Vec::from_iter(
         interfaces::all()
             .ok()?

@@ -1,7 +1,6 @@
 //! Follows the LoadBalancer Services on the one control plane that the coordinator asks, and has each change reported at once.
 
-use crate::kubernetes::api::Api;
-use crate::kubernetes::services::{self, LOAD_BALANCERS};
+use crate::kubernetes::{client, services};
 use crate::paths::Paths;
 use quorate_proto::limits::WATCHED_IDLE_REPORT_MS;
 use quorate_proto::v1::{KubeView, Pace, Problem, ServiceListing, ServiceWatch};
@@ -114,13 +113,14 @@ async fn list_and_wait(
     request: &Request,
     publish: impl Fn(ServiceListing),
 ) -> Result<(), Problem> {
-    let mut api = Api::new(paths)?;
-    let (listing, version) = services::list(&mut api, &request.watch).await?;
+    let client = client::admin(paths)?;
+    let (listing, version) = services::list(&client, &request.watch).await?;
     let lacks_namespace = listing.secrets.len() < request.watch.certificate_namespaces.len();
     let rest = match request.is_at_work && lacks_namespace {
         true => REST_FOR_NAMESPACES,
         false => REST,
     };
     publish(listing);
-    api.await_change(LOAD_BALANCERS, &version, rest).await
+    let changed = timeout(rest, services::await_change(&client, &version));
+    changed.await.unwrap_or(Ok(()))
 }

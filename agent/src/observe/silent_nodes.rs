@@ -2,8 +2,8 @@
 //! their members still respond.
 
 use crate::etcd::metrics::Metrics;
-use crate::kubernetes::api::Api;
 use crate::kubernetes::objects::nodes;
+use crate::observe::LocalApi;
 use crate::paths::Paths;
 use quorate_proto::v1::{EtcdView, NodeLife, Problem};
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,19 +21,23 @@ const SILENT_AFTER: Duration = Duration::from_secs(1);
 #[derive(Default)]
 pub struct PeerTraffic(BTreeMap<u64, (f64, Instant)>);
 
-pub async fn liveness(paths: &Paths, names: &[String]) -> Vec<NodeLife> {
+pub async fn liveness(local: &LocalApi, names: &[String]) -> Vec<NodeLife> {
     let mut lives = Vec::new();
-    let read = timeout(TIMEOUT, read(paths, names, &mut lives)).await;
+    let read = timeout(TIMEOUT, read(local, names, &mut lives)).await;
     if let Ok(Err(problem)) = read {
         tracing::debug!(%problem, "cannot read the state of unresponsive nodes");
     }
     lives
 }
 
-async fn read(paths: &Paths, names: &[String], lives: &mut Vec<NodeLife>) -> Result<(), Problem> {
-    let api = Api::new(paths)?;
+async fn read(
+    local: &LocalApi,
+    names: &[String],
+    lives: &mut Vec<NodeLife>,
+) -> Result<(), Problem> {
+    let client = local.clone()?;
     for name in names {
-        lives.extend(nodes::read(&api.kube(), name).await?);
+        lives.extend(nodes::read(&client, name).await?);
     }
     Ok(())
 }

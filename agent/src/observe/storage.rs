@@ -7,8 +7,8 @@ use crate::ceph::state::State;
 use crate::ceph::toolbox::Rook;
 use crate::ceph::view;
 use crate::host::clock::now_ms;
-use crate::kubernetes::api::Api;
 use crate::kubernetes::objects::nodes;
+use crate::observe::LocalApi;
 use crate::paths::Paths;
 use quorate_proto::v1::{CephView, KubeNode, KubeView, Problem, StorageView, StorageWatch};
 use std::time::{Duration, Instant};
@@ -31,6 +31,7 @@ impl StorageCache {
     pub async fn fill(
         &mut self,
         paths: &Paths,
+        local: &LocalApi,
         watch: Option<&StorageWatch>,
         view: Option<&mut KubeView>,
     ) {
@@ -49,12 +50,12 @@ impl StorageCache {
             self.due = Some(Instant::now() + self.interval(&view.nodes));
         }
         if self.task.is_none() && self.due.is_none_or(|it| it <= Instant::now()) {
-            let reading = read(paths.clone(), watch.clone());
+            let reading = read(paths.clone(), local.clone(), watch.clone());
             self.task = Some(AbortOnDropHandle::new(tokio::spawn(reading)));
         }
         view.storage = Some(StorageView {
             ceph: self.last.clone(),
-            claims: self.claims.current(paths, &view.nodes).await,
+            claims: self.claims.current(paths, local, &view.nodes).await,
             ..StorageView::default()
         });
     }
@@ -82,23 +83,23 @@ impl StorageCache {
     }
 }
 
-async fn read(paths: Paths, watch: StorageWatch) -> Option<CephView> {
+async fn read(paths: Paths, local: LocalApi, watch: StorageWatch) -> Option<CephView> {
     match watch.rook_namespace.as_str() {
         "" => None,
-        namespace => Some(ceph(&paths, namespace).await.unwrap_or_else(view::unknown)),
+        namespace => Some(
+            ceph(&paths, local, namespace)
+                .await
+                .unwrap_or_else(view::unknown),
+        ),
     }
 }
 
-async fn ceph(paths: &Paths, namespace: &str) -> Result<CephView, Problem> {
+async fn ceph(paths: &Paths, local: LocalApi, namespace: &str) -> Result<CephView, Problem> {
     let state = State::read(&Rook {
         paths,
         namespace,
         within: READ_TIMEOUT,
     })
     .await?;
-    Ok(view::of(
-        &state,
-        &nodes::uids(&Api::new(paths)?.kube()).await?,
-        now_ms(),
-    ))
+    Ok(view::of(&state, &nodes::uids(&local?).await?, now_ms()))
 }

@@ -73,7 +73,7 @@ async fn check_all(
     let (etcd, kube, balancer, proxy) = tokio::join!(
         confirmed(|| observe::etcd::view(paths, markers), |it| it.linearizable),
         confirmed(
-            || observe::kube::view(paths, markers, &Ok(())),
+            || async { observe::kube::view(paths, markers, &client::admin(paths)).await },
             |it| it.kubelet_healthy && (it.api_ready || !roles.etcd)
         ),
         confirmed(|| observe::load_balancer::view(paths, markers), is_balanced),

@@ -1,123 +1,121 @@
 //! Reads and writes the votes, EndpointSlices and pods. Reads come from the API server's cache, which answers while etcd elects a leader.
 
-use super::endpoints;
+use super::endpoints::{self, PublishingService, ServingPod, Slice};
 use super::probe::{self, Reply};
 use super::scope::Scope;
 use super::verdict::{Vote, Votes};
-use crate::cluster_dns::snapshot::{CONFIG_MAPS, record_path};
-use crate::kubernetes::api::{Api, cached, conflict, percent_encode, target};
+use crate::cluster_dns::snapshot::{RECORD, config_maps};
+use crate::kubernetes::calls::conflict;
+use crate::kubernetes::fields::own_metadata;
 use crate::kubernetes::health::dns;
-use crate::kubernetes::objects::nodes::{lease_path, node_path, pods_path};
-use crate::kubernetes::types::{ConfigMap, EndpointSlice, Lease, Metadata, Node, Pod};
-use crate::paths::Paths;
+use crate::kubernetes::objects::{in_system, nodes};
+use crate::kubernetes::prelude::*;
+use futures::future::join_all;
 use jiff::Timestamp;
+use k8s_openapi::api::core::v1::{ConfigMap, Node};
+use k8s_openapi::api::discovery::v1::EndpointSlice;
+use kube::Resource;
 use quorate_proto::v1::{Code, Problem};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::time::Duration;
-use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 /// The ConfigMap in which each control plane has a key for its vote.
 const VOTES: &str = "quorate-silent-nodes";
-const DISCOVERY: &str = "/apis/discovery.k8s.io/v1";
 const CONNECTIONS: usize = 8;
 const PATCH_TIMEOUT: Duration = Duration::from_secs(2);
 
-pub async fn votes(api: &mut Api) -> Result<Votes, Problem> {
-    let all: ConfigMap = api
-        .get_or_empty(&cached(&format!("{CONFIG_MAPS}/{VOTES}")))
-        .await?;
+pub async fn votes(client: &Client) -> Result<Votes, Problem> {
+    let all = config_maps(client).find_cached(VOTES).await?;
+    let texts = all.and_then(|it| it.data).unwrap_or_default();
     let read = |(voter, text): (String, String)| Some((voter, serde_json::from_str(&text).ok()?));
-    Ok(all.data.0.into_iter().filter_map(read).collect())
+    Ok(texts.into_iter().filter_map(read).collect())
 }
 
-pub async fn cast(api: &mut Api, voter: &str, vote: &Vote) -> Result<(), Problem> {
-    let path = format!("{CONFIG_MAPS}/{VOTES}");
+pub async fn cast(client: &Client, voter: &str, vote: &Vote) -> Result<(), Problem> {
+    let maps = config_maps(client);
     let text = (!vote.nodes.is_empty()).then(|| json!(vote).to_string());
-    let object = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": Metadata::own(VOTES), "data": {voter: text}});
-    let found = api.get::<ConfigMap>(&cached(&path)).await?;
-    if found.as_ref().is_some_and(|map| !map.metadata.is_own()) {
+    let found = maps.find_cached(VOTES).await?;
+    if found.as_ref().is_some_and(|map| !map.is_own()) {
         let problem = Problem::new(
             Code::ApiRefused,
             "cannot vote in a ConfigMap that quorate did not create",
         );
         return Err(problem
-            .at(&path)
+            .at(maps.path(VOTES))
             .next("move its data to another ConfigMap, and delete it"));
     }
-    if found.is_none() && api.create(CONFIG_MAPS, &object).await?.is_some() {
+    let first = ConfigMap {
+        metadata: own_metadata(VOTES),
+        data: text.clone().map(|text| [(voter.to_owned(), text)].into()),
+        ..ConfigMap::default()
+    };
+    if found.is_none() && maps.create_if_absent(&first).await?.is_some() {
         return Ok(());
     }
-    api.merge(&path, &object)
-        .await?
-        .map(drop)
-        .ok_or_else(|| conflict(&path))
+    let merged = maps.merge(VOTES, &json!({"data": {voter: text}})).await?;
+    merged.map(drop).ok_or_else(|| conflict(&maps.path(VOTES)))
 }
 
-pub async fn lease_renewal(api: &mut Api, node: &str) -> Result<Option<Timestamp>, Problem> {
-    let path = lease_path(&percent_encode(node));
-    Ok(api
-        .get_or_empty::<Lease>(&cached(&path))
-        .await?
-        .spec
-        .renew_time)
+pub async fn lease_renewal(client: &Client, node: &str) -> Result<Option<Timestamp>, Problem> {
+    let lease = nodes::leases(client).find_cached(node).await?;
+    Ok(lease.and_then(|it| it.spec?.renew_time.timestamp()))
 }
 
-pub async fn slices(api: &mut Api, scope: Scope) -> Result<Vec<EndpointSlice>, Problem> {
-    let path = match scope {
-        Scope::AllServices => format!("{DISCOVERY}/endpointslices"),
-        Scope::Dns if api.exists(&cached(&record_path())).await? => dns::slices_path(),
+pub async fn slices(client: &Client, scope: Scope) -> Result<Vec<Slice>, Problem> {
+    let (api, selected) = match scope {
+        Scope::AllServices => (Api::<Slice>::all(client.clone()), everything()),
+        Scope::Dns if config_maps(client).find_cached(RECORD).await?.is_some() => {
+            (in_system(client), everything().labels(dns::OF_SERVICE))
+        }
         Scope::Dns => return Ok(Vec::new()),
     };
-    let mut slices = api.list(&cached(&path)).await?;
+    let mut slices = api.list_cached(&selected).await?;
     slices.retain(endpoints::is_from_selector);
     Ok(slices)
 }
 
-async fn pods_on(api: &mut Api, node: &str) -> Result<Vec<Pod>, Problem> {
-    let path = pods_path(&percent_encode(node));
-    api.list(&cached(&path)).await
+async fn pods_on(client: &Client, node: &str) -> Result<Vec<ServingPod>, Problem> {
+    Api::all(client.clone()).list_cached(&on_node(node)).await
 }
 
 /// Returns whether nothing was left to change. The slices come first, because their resource versions order the control planes' decisions,
 /// and no controller manager may lead. The pods follow, because the EndpointSlice controller would restore their endpoints.
 pub async fn withdraw(
-    api: &mut Api,
-    paths: &Paths,
+    client: &Client,
     scope: Scope,
     lost: &BTreeSet<String>,
     answering: &BTreeSet<String>,
 ) -> Result<bool, Problem> {
-    let services = api.list(&cached("/api/v1/services")).await?;
-    let slices = endpoints::following_readiness(slices(api, scope).await?, &services);
+    let services = Api::<PublishingService>::all(client.clone());
+    let services = services.list_cached(&everything()).await?;
+    let slices = endpoints::following_readiness(slices(client, scope).await?, &services);
     let mut spare = endpoints::spare_pods(&slices, lost, answering);
-    let path = |slice: &EndpointSlice| {
-        format!(
-            "{DISCOVERY}/namespaces/{}/endpointslices/{}",
-            slice.metadata.namespace, slice.metadata.name
-        )
-    };
-    let patch = |slice| Some((path(slice), endpoints::slice_patch(slice, &spare)?));
+    let patch = |slice| Some((slice, endpoints::slice_patch(slice, &spare)?));
     let patches = Vec::from_iter(slices.iter().filter_map(patch));
     let mut is_settled = patches.is_empty();
-    let failed = merge_all(paths, &patches).await?;
-    for slice in slices.iter().filter(|slice| failed.contains(&path(slice))) {
-        for uid in slice
-            .endpoints
-            .iter()
-            .filter_map(|endpoint| endpoints::pod_uid(endpoint))
-        {
+    let merged = merge_all(&patches, |slice, patch| async move {
+        let api = Api::<Slim<EndpointSlice>>::namespaced(client.clone(), slice.namespace_name());
+        Ok(api.merge(slice.name(), patch).await?.is_some())
+    })
+    .await;
+    for (slice, _) in patches
+        .iter()
+        .filter(|(slice, _)| !merged.contains(&slice.qualified_name()))
+    {
+        for uid in slice.endpoints.iter().filter_map(endpoints::pod_uid) {
             spare.remove(uid);
         }
     }
     for node in lost {
-        let mut pods = pods_on(api, node).await?;
-        pods.retain(|pod| spare.contains(pod.metadata.uid.as_str()));
-        let patch = |pod| status_patch(pod, endpoints::withdrawal);
+        let mut pods = pods_on(client, node).await?;
+        pods.retain(|pod| spare.contains(pod.uid_str()));
+        let now = now();
+        let patch = |pod| Some((pod, endpoints::withdrawal(pod, &now)?));
         let patches = Vec::from_iter(pods.iter().filter_map(patch));
         is_settled &= patches.is_empty();
-        let pods = patches.len() - merge_all(paths, &patches).await?.len();
+        let pods = merge_statuses(client, &patches).await;
         if pods > 0 {
             tracing::warn!(
                 node,
@@ -131,61 +129,63 @@ pub async fn withdraw(
 
 /// Makes the withdrawn pods ready that accept a connection, which those of a rebooted machine do not. It leaves the others to the kubelet,
 /// and all of them once Kubernetes itself has given up on the node.
-pub async fn restore(
-    api: &mut Api,
-    paths: &Paths,
-    scope: Scope,
-    node: &str,
-) -> Result<(), Problem> {
-    if !api
-        .get_or_empty::<Node>(&cached(&node_path(node)))
-        .await?
-        .is_ready()
-    {
+pub async fn restore(client: &Client, scope: Scope, node: &str) -> Result<(), Problem> {
+    let found = Api::<Node>::all(client.clone()).find_cached(node).await?;
+    if !found.is_some_and(|it| it.is_ready()) {
         return Ok(());
     }
-    let slices = slices(api, scope).await?;
+    let slices = slices(client, scope).await?;
     let addresses = endpoints::tcp_addresses(&slices, node);
-    let mut probes = JoinSet::new();
-    for pod in pods_on(api, node).await? {
-        if let Some(patch) = status_patch(&pod, endpoints::restoration) {
-            let own = addresses.iter().filter(|(uid, _)| *uid == pod.metadata.uid);
+    let pods = pods_on(client, node).await?;
+    let now = now();
+    let mut probes = Vec::new();
+    for pod in &pods {
+        if let Some(patch) = endpoints::restoration(pod, &now) {
+            let own = addresses.iter().filter(|(uid, _)| *uid == pod.uid_str());
             let own = Vec::from_iter(own.map(|(_, address)| *address));
-            probes.spawn(async move {
-                matches!(probe::knock(&own, 2).await, Reply::Accepted(_)).then_some(patch)
+            probes.push(async move {
+                matches!(probe::knock(&own, 2).await, Reply::Accepted(_)).then_some((pod, patch))
             });
         }
     }
-    let patches = Vec::from_iter(probes.join_all().await.into_iter().flatten());
-    let pods = patches.len() - merge_all(paths, &patches).await?.len();
+    let patches = Vec::from_iter(join_all(probes).await.into_iter().flatten());
+    let pods = merge_statuses(client, &patches).await;
     if pods > 0 {
         tracing::info!(node, pods, "returned the pods of a node to their Services");
     }
     Ok(())
 }
 
-fn status_patch(pod: &Pod, build: fn(&Pod, &str) -> Option<Value>) -> Option<(String, Value)> {
-    let patch = build(pod, &format!("{:.0}", Timestamp::now()))?;
-    Some((format!("{}/status", pod.path()), patch))
+fn now() -> String {
+    format!("{:.0}", Timestamp::now())
 }
 
-/// Applies each patch to its path, and returns the paths where that failed.
-async fn merge_all(
-    paths: &Paths,
-    patches: &[(String, Value)],
-) -> Result<BTreeSet<String>, Problem> {
-    let target = target(paths)?;
-    let mut writers = JoinSet::new();
+/// Returns how many of the pods were changed.
+async fn merge_statuses(client: &Client, patches: &[(&ServingPod, Value)]) -> usize {
+    let merged = merge_all(patches, |pod, patch| async move {
+        let api = Api::<ServingPod>::namespaced(client.clone(), pod.namespace_name());
+        Ok(api.merge_status(pod.name(), patch).await?.is_some())
+    });
+    merged.await.len()
+}
+
+/// Sends the patches over several connections, and returns the qualified names of the objects that `merge` has changed.
+async fn merge_all<'a, K: Resource, F: Future<Output = Result<bool, Problem>>>(
+    patches: &'a [(&'a K, Value)],
+    merge: impl Fn(&'a K, &'a Value) -> F,
+) -> BTreeSet<String> {
+    let merge = &merge;
+    let mut writers = Vec::new();
     for share in patches.chunks(patches.len().div_ceil(CONNECTIONS).max(1)) {
-        let mut api = Api::at(target.clone());
-        let mut share = share.to_vec();
+        let mut share = Vec::from_iter(share);
         // The control planes do this at the same time. In different orders they share the work, and no patch always waits behind another.
         share.sort_by_cached_key(|_| rand::random::<u32>());
-        writers.spawn(async move {
+        writers.push(async move {
             let mut merged = Vec::new();
-            for (path, patch) in share {
-                match timeout(PATCH_TIMEOUT, api.merge(&path, &patch)).await {
-                    Ok(Ok(object)) => merged.extend(object.map(|_| path)),
+            for (object, patch) in share {
+                match timeout(PATCH_TIMEOUT, merge(object, patch)).await {
+                    Ok(Ok(true)) => merged.push(object.qualified_name()),
+                    Ok(Ok(false)) => {}
                     Ok(Err(problem)) => {
                         tracing::warn!(%problem, "cannot change an endpoint's readiness")
                     }
@@ -195,6 +195,5 @@ async fn merge_all(
             merged
         });
     }
-    let merged = BTreeSet::from_iter(writers.join_all().await.into_iter().flatten());
-    Ok(&BTreeSet::from_iter(patches.iter().map(|(path, _)| path.clone())) - &merged)
+    join_all(writers).await.into_iter().flatten().collect()
 }

@@ -18,7 +18,7 @@ pub fn slice(service: &str, pods: &str) -> Value {
 
 pub fn pod(name: &str) -> Value {
     let conditions = json!([{"type": "Initialized"}, {"type": "Ready", "status": "True"}]);
-    json!({"metadata": {"namespace": "default", "name": name, "uid": name}, "status": {"conditions": conditions}})
+    json!({"metadata": {"namespace": "default", "name": name, "uid": name}, "spec": {"nodeName": name[..1]}, "status": {"conditions": conditions}})
 }
 
 pub fn closed_port() -> (SocketAddr, TcpSocket) {

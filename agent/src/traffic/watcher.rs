@@ -5,13 +5,13 @@ use super::scope::{self, Scope};
 use super::verdict::{self, Signs, Vote};
 use super::{endpoints, objects};
 use crate::host::clock::now_ms;
-use crate::kubernetes::api::{Api, cached};
 use crate::kubernetes::local_api_server::is_control_plane;
 use crate::kubernetes::objects::nodes::CONTROL_PLANE;
-use crate::kubernetes::types::Node;
+use crate::kubernetes::prelude::*;
 use crate::paths::Paths;
+use k8s_openapi::api::core::v1::{Node, NodeAddress};
 use quorate_proto::v1::{Code, Problem};
-use serde_json::Value;
+use serde::de::IgnoredAny;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -74,13 +74,22 @@ struct Machine {
     is_control_plane: bool,
 }
 
-impl From<Value> for Machine {
-    fn from(json: Value) -> Self {
-        let node = Node::from(json);
+type AddressedNode = Slim<Node, IgnoredAny, Addresses>;
+
+#[derive(Clone, Debug, Default, serde::Deserialize)]
+#[serde(default)]
+struct Addresses {
+    addresses: Vec<NodeAddress>,
+}
+
+impl Machine {
+    fn of(node: &AddressedNode) -> Self {
+        let mut addresses = node.status.addresses.iter();
+        let internal = addresses.find(|it| it.type_ == "InternalIP");
         Machine {
-            address: node.internal_ip().and_then(|address| address.parse().ok()),
-            is_control_plane: node.metadata.labels.get(CONTROL_PLANE).is_some(),
-            name: node.metadata.name,
+            name: node.name().to_owned(),
+            address: internal.and_then(|it| it.address.parse().ok()),
+            is_control_plane: node.label(CONTROL_PLANE).is_some(),
         }
     }
 }
@@ -97,7 +106,7 @@ struct Watcher {
     paths: Paths,
     name: String,
     /// Taken out during a round, so that a failed call also drops its connection and its certificate.
-    api: Option<Api>,
+    client: Option<Client>,
     /// A machine's probe ends when its receiver is dropped.
     machines: BTreeMap<Machine, watch::Receiver<Reach>>,
     changed: Arc<Notify>,
@@ -112,7 +121,7 @@ impl Watcher {
         Watcher {
             paths,
             name,
-            api: None,
+            client: None,
             machines: BTreeMap::new(),
             changed: Arc::default(),
             suspects: BTreeMap::new(),
@@ -126,11 +135,10 @@ impl Watcher {
             *self = Watcher::new(self.paths.clone(), self.name.clone());
             return Ok(());
         }
-        let listed: Vec<Machine> = Api::new(&self.paths)?
-            .list(&cached("/api/v1/nodes"))
-            .await?;
+        let nodes = Api::<AddressedNode>::all(client::admin(&self.paths)?);
+        let listed = nodes.list_cached(&everything()).await?;
         let mut known = std::mem::take(&mut self.machines);
-        for machine in listed {
+        for machine in listed.iter().map(Machine::of) {
             let reach = known
                 .remove(&machine)
                 .unwrap_or_else(|| self.follow(machine.address));
@@ -174,25 +182,25 @@ impl Watcher {
 
     async fn round(&mut self) -> Result<(), Problem> {
         self.update_suspects();
-        let api = self.api.take();
+        let client = self.client.take();
         if self.recent_suspects().count() == 0
             && self.returned.is_empty()
             && self.vote.nodes.is_empty()
         {
             return Ok(());
         }
-        let mut api = api.map_or_else(|| Api::new(&self.paths), Ok)?;
+        let client = client.map_or_else(|| client::admin(&self.paths), Ok)?;
         let scope = scope::load(&self.paths);
-        if let Err(problem) = self.withdraw_lost(&mut api, scope).await {
+        if let Err(problem) = self.withdraw_lost(&client, scope).await {
             for suspect in self.suspects.values_mut() {
                 suspect.signs.excuse_lease(Instant::now());
             }
             return Err(problem);
         }
         for node in self.returned.keys() {
-            objects::restore(&mut api, &self.paths, scope, node).await?;
+            objects::restore(&client, scope, node).await?;
         }
-        self.api = Some(api);
+        self.client = Some(client);
         Ok(())
     }
 
@@ -221,10 +229,10 @@ impl Watcher {
         }
     }
 
-    async fn withdraw_lost(&mut self, api: &mut Api, scope: Scope) -> Result<(), Problem> {
-        self.examine(api, scope).await?;
-        self.cast_vote(api, scope).await?;
-        let votes = objects::votes(api).await?;
+    async fn withdraw_lost(&mut self, client: &Client, scope: Scope) -> Result<(), Problem> {
+        self.examine(client, scope).await?;
+        self.cast_vote(client, scope).await?;
+        let votes = objects::votes(client).await?;
         let control_planes = self
             .machines
             .keys()
@@ -241,8 +249,7 @@ impl Watcher {
             })
         });
         let answering = self.nodes(Reach::Answers);
-        if !lost.is_empty() && objects::withdraw(api, &self.paths, scope, &lost, &answering).await?
-        {
+        if !lost.is_empty() && objects::withdraw(client, scope, &lost, &answering).await? {
             for (node, suspect) in &mut self.suspects {
                 suspect.is_settled |= lost.contains(node);
             }
@@ -251,13 +258,13 @@ impl Watcher {
     }
 
     /// Looks for signs of life, which tell a firewall from a lost machine.
-    async fn examine(&mut self, api: &mut Api, scope: Scope) -> Result<(), Problem> {
+    async fn examine(&mut self, client: &Client, scope: Scope) -> Result<(), Problem> {
         let mut due = BTreeMap::from_iter(self.recent_suspects());
         due.retain(|_, suspect| suspect.examined.is_none_or(|time| time.elapsed() >= ROUND));
         if due.is_empty() {
             return Ok(());
         }
-        let slices = objects::slices(api, scope).await?;
+        let slices = objects::slices(client, scope).await?;
         let mut probes = JoinSet::new();
         for node in due.keys() {
             let pods = endpoints::tcp_addresses(&slices, node).into_iter();
@@ -269,7 +276,7 @@ impl Watcher {
         }
         let alive = BTreeSet::from_iter(probes.join_all().await.into_iter().flatten());
         for (node, suspect) in due {
-            let renewal = objects::lease_renewal(api, node).await?;
+            let renewal = objects::lease_renewal(client, node).await?;
             suspect
                 .signs
                 .record(alive.contains(node), renewal, Instant::now());
@@ -278,7 +285,7 @@ impl Watcher {
         Ok(())
     }
 
-    async fn cast_vote(&mut self, api: &mut Api, scope: Scope) -> Result<(), Problem> {
+    async fn cast_vote(&mut self, client: &Client, scope: Scope) -> Result<(), Problem> {
         let nodes = self
             .recent_suspects()
             .filter(|(_, suspect)| scope == Scope::AllServices && !suspect.signs.show_life())
@@ -298,10 +305,9 @@ impl Watcher {
             nodes: &self.vote.nodes | &vote.nodes,
         };
         for limit in VOTE_TIMEOUTS_MS.map(Duration::from_millis) {
-            if let Ok(result) = timeout(limit, objects::cast(api, &self.name, &vote)).await {
+            if let Ok(result) = timeout(limit, objects::cast(client, &self.name, &vote)).await {
                 return result.map(|()| self.vote = vote);
             }
-            *api = Api::new(&self.paths)?;
         }
         Err(Problem::new(
             Code::ApiRefused,

@@ -106,9 +106,10 @@ pub fn free_bytes(disk: &StatVfs) -> u64 {
 fn evicts_below(kubelet: &KubeletSettings, (signal, default): (&str, &str), size: u64) -> u64 {
     let chosen = kubelet.eviction_hard.as_ref();
     let has_defaults = chosen.is_none() || kubelet.merge_default_eviction_settings;
-    let hard = chosen.and_then(|it| it.get(signal));
+    let hard = chosen.and_then(|it| it.get(signal)).map(String::as_str);
     let hard = hard.or(has_defaults.then_some(default));
-    let thresholds = hard.into_iter().chain(kubelet.eviction_soft.get(signal));
+    let soft = kubelet.eviction_soft.as_ref().and_then(|it| it.get(signal));
+    let thresholds = hard.into_iter().chain(soft.map(String::as_str));
     let amounts = thresholds.map(|threshold| amount(threshold, size).min(size));
     amounts.max().unwrap_or_default()
 }
@@ -132,8 +133,8 @@ fn collects_below(kubelet: &KubeletSettings, size: u64) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::json::from_yaml;
     use crate::testing::temp_root::{temp_paths, write_private};
+    use crate::yaml::parse_yaml;
 
     const GIB: u64 = 1 << 30;
     const NEW_CLUSTER: &str = "evictionHard: {nodefs.available: 5%, imagefs.available: 5%}";
@@ -145,7 +146,13 @@ mod tests {
     };
 
     fn levels(size: u64, sharers: Sharers, kubelet: &str) -> Levels {
-        Levels::new(size, sharers, &from_yaml(kubelet))
+        Levels::new(
+            size,
+            sharers,
+            &parse_yaml::<Option<_>>(kubelet)
+                .unwrap()
+                .unwrap_or_default(),
+        )
     }
 
     #[test]

@@ -4,9 +4,10 @@ use crate::support::client::CONFIG_MAPS;
 use crate::support::cluster::Cluster;
 use crate::support::objects::config_map;
 use anyhow::Result;
-use serde_json::{Value, json};
-
-const MAPS: &str = "/api/v1/namespaces/default/configmaps";
+use k8s_openapi::api::core::v1::ConfigMap;
+use kube::api::{ApiResource, DynamicObject, GroupVersionKind};
+use quorate_agent::kubernetes::prelude::*;
+use serde_json::json;
 
 #[test]
 fn conflicts_preconditions_and_pages_are_understood() -> Result<()> {
@@ -14,23 +15,29 @@ fn conflicts_preconditions_and_pages_are_understood() -> Result<()> {
     let maps = cluster.api.within("default", CONFIG_MAPS);
     let first = maps.create(&config_map("a", "first"))?;
     maps.patch("a", &json!({"data": {"value": "second"}}))?;
-    let path = maps.path_of("a");
-    cluster.api.call(async |api| {
-        assert_eq!(api.create(MAPS, &config_map("a", "again")).await?, None);
+    let api = cluster
+        .api
+        .call(async |it| Api::<ConfigMap>::namespaced(it.clone(), "default"));
+    cluster.api.call(async |client| {
+        let mut first: ConfigMap = serde_json::from_value(first)?;
+        let again = serde_json::from_value(config_map("a", "again"))?;
+        assert_eq!(api.create_if_absent(&again).await?, None);
 
-        let version = &first["metadata"]["resourceVersion"];
-        let stale = json!({"metadata": {"resourceVersion": version}, "data": {"value": "stale"}});
-        assert_eq!(api.merge(&path, &stale).await?, None);
+        let stale = first.unless_changed(json!({"data": {"value": "stale"}}));
+        assert_eq!(api.merge("a", &stale).await?, None);
+        assert!(!api.delete_if_present("a", &first.if_unchanged()).await?);
 
         let of_another = json!({"metadata": {"uid": "another"}, "data": {"value": "other"}});
-        let refusal = api.merge(&path, &of_another).await;
+        let refusal = api.merge("a", &of_another).await;
         assert!(refusal.is_err_and(|problem| problem.what.contains("HTTP 422")));
 
-        let only_another = json!({"preconditions": {"uid": "another"}});
-        assert!(!api.delete_with_options(&path, &only_another).await?);
+        first.metadata.uid = Some("another".to_owned());
+        assert!(!api.delete_if_present("a", &first.if_same()).await?);
 
-        let unknown_kind = api.list::<Value>("/apis/example.com/v1/pools").await?;
-        assert!(unknown_kind.is_empty());
+        let pool = ApiResource::from_gvk(&GroupVersionKind::gvk("example.com", "v1", "Pool"));
+        let unknown_kind = Api::<DynamicObject>::all_with(client.clone(), &pool);
+        assert!(unknown_kind.list_if_served(&everything()).await?.is_empty());
+        assert!(unknown_kind.list_all(&everything()).await.is_err());
         anyhow::Ok(())
     })?;
     assert_eq!(maps.get("a")?["data"]["value"], "second");
@@ -39,6 +46,23 @@ fn conflicts_preconditions_and_pages_are_understood() -> Result<()> {
     for number in 0..500 {
         maps.create(&config_map(&format!("map-{number}"), ""))?;
     }
-    assert_eq!(maps.list()?.len(), 501);
-    Ok(())
+    cluster.api.call(async |client| {
+        assert_eq!(api.list_all(&everything()).await?.len(), 501);
+        let slim = Api::<Slim<ConfigMap>>::namespaced(client.clone(), "default");
+        assert_eq!(slim.list_all(&everything()).await?.len(), 501);
+        assert!(
+            slim.list_all(&everything().labels("none"))
+                .await?
+                .is_empty()
+        );
+        assert!(
+            slim.merge_if_present("a", &json!({"data": {"value": "third"}}))
+                .await?
+        );
+        assert!(
+            slim.delete_if_present("a", &DeleteParams::default())
+                .await?
+        );
+        Ok(())
+    })
 }

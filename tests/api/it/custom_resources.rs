@@ -67,9 +67,7 @@ fn crds_gain_their_fields_before_an_upgrade_and_keep_them_in_a_rollback() -> Res
             release.namespace,
             page.to_lowercase()
         );
-        let home: Value = cluster
-            .api
-            .call(async |api| api.get_or_empty(&pages).await)?;
+        let home = cluster.api.find(&pages)?.unwrap_or_default();
         assert_eq!(home["spec"]["title"], "set");
 
         release.apply(&old)?;

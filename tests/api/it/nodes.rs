@@ -84,7 +84,7 @@ fn a_drain_names_the_budget_that_blocks_it_and_succeeds_once_that_allows_it() ->
     let drained = ["n1".to_owned()];
     let findings = cluster
         .api
-        .call(async |api| evictions::check(&api.kube(), &drained).await)?;
+        .call(async |api| evictions::check(api, &drained).await)?;
     let severities = Vec::from_iter(findings.iter().map(|finding| finding.severity()));
     assert_eq!(severities, [Severity::Warning, Severity::Ok]);
 

@@ -43,9 +43,9 @@ fn a_lost_nodes_pods_stay_withdrawn_unless_they_are_the_last() -> Result<()> {
     let answering = BTreeSet::from(["n2".to_owned()]);
     // The agent reads from the API server's cache, which may lag, so it repeats this too.
     wait_until("the withdrawal", || {
-        let is_settled = cluster.api.call(async |api| {
-            withdraw(api, &cluster.paths, Scope::AllServices, &lost, &answering).await
-        })?;
+        let is_settled = cluster
+            .api
+            .call(async |api| withdraw(api, Scope::AllServices, &lost, &answering).await)?;
         Ok(is_settled && ready_pods(&cluster)? == ["db-n1", "web-n2"])
     })?;
 

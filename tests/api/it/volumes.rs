@@ -64,7 +64,7 @@ fn at(item: &Claim, node: &str, path: &str) -> Claim {
 fn read(cluster: &Cluster) -> Result<ClaimListing> {
     let (listing, _) = cluster
         .api
-        .call(async |api| listing::read(&api.kube(), &[]).await)?;
+        .call(async |api| listing::read(api, &[]).await)?;
     listing.context("there is no listing")
 }
 
@@ -299,12 +299,12 @@ fn a_foreign_volume_survives_a_hold(cluster: &Cluster) -> Result<()> {
     // A provisioner deletes the data of a volume that is deleted with the policy Delete. This webhook stops the hold just before that.
     let webhooks = cluster.api.all(WEBHOOKS);
     webhooks.create(&webhook_without_pods("DELETE", &["persistentvolumes"]))?;
-    let dry_run = format!("{}?dryRun=All", volumes.path_of("lvm"));
+    let dry_run = json!({"dryRun": ["All"]});
     wait_until("the webhook", || {
-        Ok(cluster
+        let deleted = cluster
             .api
-            .call(async |api| api.delete(&dry_run).await)
-            .is_err())
+            .write(http::Method::DELETE, &volumes.path_of("lvm"), &dry_run);
+        Ok(deleted.is_err())
     })?;
     cluster.agent.fail(order(HOLD, &bound))?;
     assert_eq!(

@@ -1,6 +1,7 @@
 //! Tests the placement decision on small clusters.
 
 use super::*;
+use crate::kubernetes::testing::{merge, object};
 
 const START: &str = "1970-01-01T00:00:00Z";
 
@@ -22,27 +23,34 @@ fn cluster(nodes: &[&str], pods: &[&str]) -> Snapshot {
         }},
         "status": {"updatedReplicas": pods.len()},
     });
-    let patch = deployment_patch(&deployment.clone().into()).unwrap();
+    let patch = deployment_patch(&object(deployment.clone())).unwrap();
     deployment["spec"]["template"]["spec"] = patch["spec"]["template"]["spec"].clone();
     let node = |text: &&str| {
         let mut parts = text.split('/');
         let name = parts.next();
-        let zone = parts.next();
-        json!({"metadata": {"name": name, "labels": {ZONE: zone}}, "status": ready()})
+        let labels = parts.next().map(|zone| json!({ZONE: zone}));
+        json!({"metadata": {"name": name, "labels": labels}, "status": ready()})
     };
     let pod = |node: &&str| json!({"metadata": {"name": node, "creationTimestamp": START}, "spec": {"nodeName": node}, "status": ready()});
     let mut snapshot = Snapshot {
-        deployment: deployment.into(),
+        deployment: object(deployment),
         record: Some(ConfigMap::default()),
         budgets: Vec::new(),
-        pods: pods.iter().map(pod).map(Pod::from).collect(),
-        nodes: nodes.iter().map(node).map(Node::from).collect(),
+        pods: pods.iter().map(pod).map(object).collect(),
+        nodes: nodes.iter().map(node).map(object).collect(),
     };
     if let Some(Step::CreateBudget(mut budget)) = budget_step(&snapshot) {
-        budget["status"] = json!({"disruptionsAllowed": 1});
-        snapshot.budgets.push(budget.into());
+        budget.status = object(json!({"disruptionsAllowed": 1}));
+        snapshot.budgets.push(*budget);
     }
     snapshot
+}
+
+/// Applies a merge patch to the spec of the Deployment's pods.
+fn edit_pods(snapshot: &mut Snapshot, patch: Value) {
+    let mut deployment = snapshot.deployment.json().clone();
+    merge(&mut deployment["spec"]["template"]["spec"], &patch);
+    snapshot.deployment = object(deployment);
 }
 
 /// Returns the node of the evicted pod, and stores the attempt.
@@ -50,8 +58,8 @@ fn evict(snapshot: &mut Snapshot, second: i64) -> Option<String> {
     let Some(Step::Evict { pod, record }) = next(snapshot, at(second)) else {
         return None;
     };
-    snapshot.record = Some(record.into());
-    Some(pod.name)
+    snapshot.record = Some(object(record));
+    pod.metadata.name
 }
 
 #[test]
@@ -84,12 +92,11 @@ fn a_node_that_cannot_take_the_pod_is_no_destination() {
         let mut snapshot = cluster(&["a", "b"], &["a", "a"]);
         let mut node = json!({"metadata": {"name": "b"}, "status": ready()});
         node[field] = value.clone();
-        snapshot.nodes[1] = node.into();
+        snapshot.nodes[1] = object(node);
         assert_eq!(evict(&mut snapshot, 100).is_some(), moves, "{value}");
     }
     let mut snapshot = cluster(&["a/1", "b/2"], &["a", "a"]);
-    let selector = &mut snapshot.deployment.spec.template.spec.node_selector;
-    selector.0.insert(ZONE.into(), "1".into());
+    edit_pods(&mut snapshot, json!({"nodeSelector": {ZONE: "1"}}));
     assert_eq!(evict(&mut snapshot, 100), None);
 }
 
@@ -102,7 +109,7 @@ fn useless_evictions_stop_until_much_later_or_until_the_nodes_change() {
     let mut grown = cluster(&["a", "b", "c"], &["a", "a"]);
     grown.record.clone_from(&snapshot.record);
     assert!(evict(&mut grown, 120).is_some());
-    snapshot.pods[1].spec.node_name = "b".into();
+    snapshot.pods[1].spec = object(json!({"nodeName": "b"}));
     let forget = Step::PatchRecord(record_patch(&ConfigMap::default(), None));
     assert_eq!(next(&snapshot, at(120)), Some(forget));
 }
@@ -114,8 +121,8 @@ fn every_wait_ends() {
     let mut forbidden = crowded.clone();
     let mut arriving = crowded;
     starting.pods[0].status = Default::default();
-    forbidden.budgets[0].status.disruptions_allowed = 0;
-    arriving.nodes[1].spec = json!({"taints": [{"key": "node.kubernetes.io/not-ready"}]}).into();
+    forbidden.budgets[0].status = None;
+    arriving.nodes[1].spec = object(json!({"taints": [{"key": "node.kubernetes.io/not-ready"}]}));
     for snapshot in [&starting, &forbidden, &arriving] {
         assert_eq!(next(snapshot, at(10)), Some(Step::Wait));
         assert_eq!(next(snapshot, at(100)), None);
@@ -129,13 +136,13 @@ fn every_wait_ends() {
 #[test]
 fn the_budget_spares_a_single_node_and_gives_way_to_the_users() {
     let single = cluster(&["a"], &["a", "a"]);
-    assert_eq!(single.budgets[0].spec.max_unavailable, UNLIMITED);
+    assert_eq!(json!(single.budgets[0].spec().max_unavailable), UNLIMITED);
     let mut snapshot = cluster(&["a", "b"], &["a", "b"]);
     snapshot.budgets = single.budgets;
     assert!(matches!(budget_step(&snapshot), Some(Step::PatchBudget(_))));
     let expression = json!({"key": "k8s-app", "operator": "In", "values": ["kube-dns"]});
     let users = json!({"spec": {"selector": {"matchExpressions": [expression]}}});
-    snapshot.budgets.push(users.into());
+    snapshot.budgets.push(object(users));
     assert_eq!(budget_step(&snapshot), Some(Step::DeleteBudget));
     snapshot.budgets.remove(0);
     assert_eq!(budget_step(&snapshot), None);
@@ -144,14 +151,16 @@ fn the_budget_spares_a_single_node_and_gives_way_to_the_users() {
 #[test]
 fn an_overwritten_deployment_is_patched_again_and_keeps_its_own_rules() {
     let mut snapshot = cluster(&["a", "b"], &["a", "b"]);
-    let own = json!({"topologyKey": ZONE, "maxSkew": 3});
-    snapshot.deployment.spec.template.spec =
-        json!({"topologySpreadConstraints": [own], "tolerations": [{"operator": "Exists"}]}).into();
+    let own = json!({"topologyKey": ZONE, "maxSkew": 3, "fromANewerRelease": true});
+    edit_pods(
+        &mut snapshot,
+        json!({"topologySpreadConstraints": [own], "tolerations": [{"operator": "Exists"}]}),
+    );
     let seen = view(&snapshot, at(100));
     assert!(seen.managed && !seen.spread);
     let patch = deployment_patch(&snapshot.deployment).unwrap();
-    let spec = WorkloadObject::from(patch).spec.template.spec;
-    let constraints = spec.topology_spread_constraints;
-    assert_eq!((constraints.len(), json!(constraints[0])), (2, own));
-    assert_eq!(spec.tolerations.len(), 1);
+    let spec = &patch["spec"]["template"]["spec"];
+    let constraints = spec["topologySpreadConstraints"].as_array().unwrap();
+    assert_eq!((constraints.len(), &constraints[0]), (2, &own));
+    assert_eq!(spec["tolerations"], json!([{"operator": "Exists"}]));
 }

@@ -149,6 +149,24 @@ async fn add_node_names(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::kubernetes::testing::FakeApi;
+
+    /// The data of a volume is deleted if its claim is missing.
+    #[tokio::test]
+    async fn a_claim_that_cannot_be_read_is_not_missing() {
+        let fake = FakeApi::start().await;
+        let client = fake.kube();
+        assert!(read(&client, &[]).await.unwrap().0.is_some());
+        let odd = r#"{"metadata": {"name": "data", "uid": 7}}"#;
+        let with_odd = format!(r#"{{"items": [{odd}]}}"#);
+        for (list, one) in [("<html>", "<html>"), ("{}", "{}"), (&*with_odd, odd)] {
+            fake.reply("/api/v1/persistentvolumeclaims", 200, list);
+            fake.reply("/api/v1/namespaces/a/persistentvolumeclaims/data", 200, one);
+            assert!(read(&client, &[]).await.is_err(), "{list}");
+            let found = find_claim(&client, ClaimRef::named("a/data", "7")).await;
+            assert!(found.is_err(), "{one}");
+        }
+    }
 
     #[test]
     fn many_claims_on_network_storage_hide_no_other() {

@@ -10,7 +10,6 @@ use serde::Serialize;
 use std::collections::BTreeMap;
 
 pub const CLAIMS: &str = "/api/v1/persistentvolumeclaims";
-pub const VOLUMES: &str = "/api/v1/persistentvolumes";
 pub const CLASSES: &str = "/apis/storage.k8s.io/v1/storageclasses";
 
 /// The annotations that make a class a default.

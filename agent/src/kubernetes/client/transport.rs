@@ -52,7 +52,7 @@ where
     })
 }
 
-/// Reuses a connection between calls. It opens another one if the server has closed that, or if a call on it was given up.
+/// Reuses a connection between calls. It opens another one for a concurrent call, and after one was closed or given up.
 fn connections(target: Target) -> Transport {
     let mut tcp = HttpConnector::new();
     tcp.enforce_http(false);
@@ -60,7 +60,6 @@ fn connections(target: Target) -> Transport {
     tcp.set_nodelay(true);
     let pool: Client<_, Body> = Client::builder(TokioExecutor::new())
         .pool_idle_timeout(None)
-        .pool_max_idle_per_host(1)
         .build(HttpsConnector::from((tcp, target.tls)));
     BoxCloneService::new(service_fn(move |mut request: Request<Body>| {
         // The API server records this name as the manager of the fields that the agent writes.

@@ -87,11 +87,6 @@ pub async fn service(client: &Client) -> Result<Option<Service>, Problem> {
         .await
 }
 
-// BRIDGE
-pub fn slices_path() -> String {
-    "/apis/discovery.k8s.io/v1/namespaces/kube-system/endpointslices?labelSelector=kubernetes.io%2Fservice-name%3Dkube-dns".to_owned()
-}
-
 /// The DNS name of the `kubernetes` Service.
 pub fn service_name(paths: &Paths) -> String {
     format!("kubernetes.default.svc.{}", cluster_domain(paths))

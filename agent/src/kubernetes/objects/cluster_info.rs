@@ -1,7 +1,6 @@
 //! Reads and patches kube-public/cluster-info. A joining worker verifies it by a signature that the controller manager adds.
 
 use super::{config_value, required, unusable};
-use crate::json::array;
 use crate::kubernetes::kubeconfig::{split_url, with_ca, with_server};
 use crate::kubernetes::prelude::*;
 use k8s_openapi::api::core::v1::ConfigMap;
@@ -80,7 +79,7 @@ pub fn signer_ids(object: &ConfigMap) -> Vec<String> {
 
 fn servers(text: &str) -> Vec<String> {
     let value: Value = quorate_proto::yaml::from_str(text).unwrap_or_default();
-    let clusters = array(&value["clusters"]).iter();
+    let clusters = value["clusters"].as_array().into_iter().flatten();
     clusters
         .filter_map(|it| it["cluster"]["server"].as_str())
         .map(str::to_owned)

@@ -78,7 +78,7 @@ pub fn settings_patch(
     let current = settings(object)?;
     let mut wanted = current.clone();
     take_changes(&mut wanted, &settings(generated)?, before, after);
-    let text = crate::json::to_yaml(&wanted).map_err(|reason| unusable(object, reason))?;
+    let text = crate::yaml::to_yaml(&wanted).map_err(|reason| unusable(object, reason))?;
     Ok((wanted != current).then(|| data_patch(object, SETTINGS, &text)))
 }
 

@@ -1,7 +1,6 @@
 //! Reads and patches kube-system/kubeadm-config, which kubeadm uses for joins, upgrades and certificate renewal.
 
 use super::{required, unusable};
-use crate::json::array;
 use crate::kubernetes::prelude::*;
 use k8s_openapi::api::core::v1::ConfigMap;
 use quorate_pki::Name;
@@ -75,7 +74,7 @@ fn replacement(
     if configuration == *before {
         return Ok(None);
     }
-    let yaml = crate::json::to_yaml(&configuration).map_err(|reason| unusable(object, reason))?;
+    let yaml = crate::yaml::to_yaml(&configuration).map_err(|reason| unusable(object, reason))?;
     let patch = json!({"data": {KEY: yaml}});
     Ok(Some(object.unless_changed(patch)))
 }
@@ -102,16 +101,20 @@ fn key(name: &str) -> Result<Name, String> {
 
 /// The additional names of the API server in a ClusterConfiguration.
 pub fn cert_sans(configuration: &Value) -> Vec<String> {
-    let names = array(&configuration["apiServer"]["certSANs"]).iter();
+    let names = configuration["apiServer"]["certSANs"]
+        .as_array()
+        .into_iter()
+        .flatten();
     names.filter_map(Value::as_str).map(str::to_owned).collect()
 }
 
 fn parse(object: &ConfigMap) -> Result<Value, Problem> {
     let text = required(object, KEY)?;
-    quorate_proto::yaml::from_str(text)
-        .ok()
-        .filter(Value::is_object)
-        .ok_or_else(|| unusable(object, format!("its {KEY} is not YAML")))
+    let parsed = crate::yaml::parse_yaml(text).ok().filter(Value::is_object);
+    let parsed = parsed.ok_or_else(|| unusable(object, format!("its {KEY} is not YAML")))?;
+    crate::yaml::list(&parsed["apiServer"]["certSANs"])
+        .map_err(|reason| unusable(object, format!("apiServer.certSANs {reason}")))?;
+    Ok(parsed)
 }
 
 #[cfg(test)]

@@ -7,8 +7,7 @@ use crate::kubernetes::objects::{
     cluster_info, cni_settings, kube_proxy, kubeadm_config, serving_csrs,
 };
 use crate::kubernetes::prelude::*;
-use crate::observe::Changed;
-use crate::paths::Paths;
+use crate::observe::{Changed, LocalApi};
 use jiff::Timestamp;
 use quorate_proto::v1::{ClusterObjects, Code, Pace, Problem};
 use std::time::{Duration, Instant};
@@ -42,7 +41,7 @@ impl ObjectCache {
     /// Returns no objects if there is no API server or it does not respond. An expired cache is never used as a fallback.
     pub async fn view(
         &mut self,
-        paths: &Paths,
+        local: &LocalApi,
         has_api_server: bool,
         pace: &Pace,
         changed: Changed,
@@ -56,7 +55,7 @@ impl ObjectCache {
             return (Some(cache.reported()), None);
         }
         let began = Instant::now();
-        let answer = timeout(TIMEOUT, read(paths)).await;
+        let answer = timeout(TIMEOUT, read(local)).await;
         self.cache = None;
         let view = match answer {
             Ok(Ok(view)) => view,
@@ -96,10 +95,10 @@ impl Cached {
 }
 
 /// Reads over three connections, because a rotation waits for this three times and a busy API server takes 100 ms per call.
-async fn read(paths: &Paths) -> Result<ClusterObjects, Problem> {
+async fn read(local: &LocalApi) -> Result<ClusterObjects, Problem> {
+    let client = &local.clone()?;
     let mut view = ClusterObjects::default();
     let discovery = async {
-        let client = &client::admin(paths)?;
         if let Some(info) = cluster_info::api(client).find(cluster_info::NAME).await? {
             let list = tokens::list(client).await?;
             view.info_endpoint = text(cluster_info::endpoint(&info));
@@ -109,7 +108,6 @@ async fn read(paths: &Paths) -> Result<ClusterObjects, Problem> {
         Ok::<(), Problem>(())
     };
     let of_nodes = async {
-        let client = &client::admin(paths)?;
         if let Some(object) = in_system(client).find(kube_proxy::NAME).await? {
             view.proxy_endpoint = text(kube_proxy::endpoint(&object));
             let pods = in_system(client).list_cached(&kube_proxy::pods()).await?;
@@ -122,7 +120,6 @@ async fn read(paths: &Paths) -> Result<ClusterObjects, Problem> {
         Ok(())
     };
     let settings = async {
-        let client = &client::admin(paths)?;
         if let Some(object) = in_system(client).find(kubeadm_config::NAME).await? {
             let config = kubeadm_config::read(&object)?;
             view.kubeadm_endpoint = config.endpoint;

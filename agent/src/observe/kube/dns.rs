@@ -1,8 +1,7 @@
 //! Reports where the cluster DNS runs. That takes five API calls, so the result is reused while nothing changes.
 
 use crate::cluster_dns::{placement, snapshot};
-use crate::kubernetes::api::Api;
-use crate::paths::Paths;
+use crate::observe::LocalApi;
 use jiff::Timestamp;
 use quorate_proto::v1::{DnsView, KubeNode, KubeView};
 use std::time::{Duration, Instant};
@@ -23,7 +22,7 @@ pub struct DnsCache {
 
 impl DnsCache {
     /// Fills in the DNS view on a control plane whose API server is ready. After an order, it always reads again.
-    pub async fn fill(&mut self, paths: &Paths, after_order: bool, view: Option<&mut KubeView>) {
+    pub async fn fill(&mut self, local: &LocalApi, after_order: bool, view: Option<&mut KubeView>) {
         let Some(view) = view.filter(|it| it.api_ready && it.nodes_known) else {
             *self = DnsCache::default();
             return;
@@ -35,7 +34,7 @@ impl DnsCache {
         if after_order || self.read.is_none_or(|it| it.elapsed() >= self.interval()) {
             // The report may be cancelled during the read.
             self.read = None;
-            self.last = timeout(super::TIMEOUT, read(paths)).await.ok().flatten();
+            self.last = timeout(super::TIMEOUT, read(local)).await.ok().flatten();
             self.read = Some(Instant::now());
         }
         view.dns.clone_from(&self.last);
@@ -55,8 +54,7 @@ impl DnsCache {
     }
 }
 
-async fn read(paths: &Paths) -> Option<DnsView> {
-    let mut api = Api::new(paths).ok()?;
-    let seen = snapshot::read(&mut api).await.ok()??;
+async fn read(local: &LocalApi) -> Option<DnsView> {
+    let seen = snapshot::read(local.as_ref().ok()?).await.ok()??;
     Some(placement::view(&seen, Timestamp::now()))
 }

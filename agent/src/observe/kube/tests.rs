@@ -1,7 +1,7 @@
 //! Tests the parsing of responses in the format of a real API server.
 
 use super::*;
-use crate::kubernetes::testing::response;
+use crate::kubernetes::testing::{FakeApi, object};
 use serde_json::json;
 
 fn table(rows: &[[&str; 5]]) -> Value {
@@ -23,7 +23,7 @@ fn reads_the_table_of_nodes() {
             "192.0.2.1",
         ],
     ]);
-    let nodes = nodes(&table.into()).unwrap();
+    let nodes = nodes(&object(table)).unwrap();
     let first = KubeNode {
         name: "cp1".to_owned(),
         ready: true,
@@ -36,22 +36,28 @@ fn reads_the_table_of_nodes() {
     assert_eq!(nodes[1].addresses, ["10.0.0.2", "192.0.2.1"]);
 }
 
-#[test]
-fn a_response_without_a_table_is_not_an_empty_list() {
+#[tokio::test]
+async fn a_response_without_a_table_is_not_an_empty_list() {
+    let fake = FakeApi::start().await;
+    fake.reply("/readyz", 200, "ok");
+    fake.put("/version", json!({"gitVersion": "v1.33.4"}));
     for other in [
         json!({}),
         json!({"kind": "Status", "code": 403}),
         json!({"columnDefinitions": [], "rows": []}),
         Value::Null,
     ] {
-        assert_eq!(nodes(&other.clone().into()), None, "{other}");
+        fake.reply("/api/v1/nodes", 200, &other.to_string());
+        let view = api_view(&fake.kube()).await;
+        assert!(view.api_ready && !view.nodes_known, "{other}");
+        assert_eq!(view.api_problem.unwrap().code, Code::NodesUnknown);
     }
 }
 
 #[test]
 fn reports_why_a_node_is_not_ready() {
     let node =
-        |ready: Value| json!({"status": {"conditions": [{"type": "DiskPressure"}, ready]}}).into();
+        |ready: Value| object(json!({"status": {"conditions": [{"type": "DiskPressure"}, ready]}}));
     let full = json!({"type": "Ready", "reason": "KubeletNotReady", "message": "cni plugin not initialized"});
     assert_eq!(
         reason(&node(full)),
@@ -63,10 +69,10 @@ fn reports_why_a_node_is_not_ready() {
 
 #[test]
 fn names_the_checks_that_fail() {
-    let problem = not_ready(&response(
+    let problem = not_ready(
         500,
-        "[+]ping ok\n[-]etcd failed: reason withheld\n[-]poststarthook/x failed: reason withheld\nreadyz check failed\n",
-    ));
+        b"[+]ping ok\n[-]etcd failed: reason withheld\n[-]poststarthook/x failed: reason withheld\nreadyz check failed\n",
+    );
     assert_eq!(problem.cause, "failed checks: etcd, poststarthook/x");
-    assert_eq!(not_ready(&response(401, "")).cause, "");
+    assert_eq!(not_ready(401, b"").cause, "");
 }

@@ -1,7 +1,7 @@
 //! Keeps the listing of volume claims fresh. The planner deletes data on its word, so a doubtful listing is not reported at all.
 
-use crate::kubernetes::api::Api;
 use crate::kubernetes::claims::listing;
+use crate::observe::LocalApi;
 use crate::paths::Paths;
 use crate::state::markers;
 use quorate_proto::v1::{ClaimListing, KubeNode, Problem};
@@ -33,10 +33,16 @@ pub struct ClaimCache {
 }
 
 impl ClaimCache {
-    pub async fn current(&mut self, paths: &Paths, nodes: &[KubeNode]) -> Option<ClaimListing> {
+    pub async fn current(
+        &mut self,
+        paths: &Paths,
+        local: &LocalApi,
+        nodes: &[KubeNode],
+    ) -> Option<ClaimListing> {
         let names = Vec::from_iter(nodes.iter().map(|node| node.name.clone()));
         let was_known = self.last.as_ref().is_none_or(|last| last.listing.is_some());
-        self.advance(read(paths.clone(), names, was_known)).await
+        self.advance(read(paths.clone(), local.clone(), names, was_known))
+            .await
     }
 
     /// Also discards a reading that is under way, because it may have begun before the change.
@@ -66,9 +72,9 @@ impl ClaimCache {
 }
 
 /// Logs only the first of several failures.
-async fn read(paths: Paths, nodes: Vec<String>, was_known: bool) -> Reading {
+async fn read(paths: Paths, local: LocalApi, nodes: Vec<String>, was_known: bool) -> Reading {
     let began = Instant::now();
-    let (listing, objects) = list(&paths, &nodes).await.unwrap_or_else(|problem| {
+    let (listing, objects) = list(&paths, local, &nodes).await.unwrap_or_else(|problem| {
         if was_known {
             tracing::warn!(%problem, "cannot list the volume claims");
         }
@@ -81,12 +87,16 @@ async fn read(paths: Paths, nodes: Vec<String>, was_known: bool) -> Reading {
     }
 }
 
-async fn list(paths: &Paths, nodes: &[String]) -> Result<(Option<ClaimListing>, usize), Problem> {
+async fn list(
+    paths: &Paths,
+    local: LocalApi,
+    nodes: &[String],
+) -> Result<(Option<ClaimListing>, usize), Problem> {
     // Until then, the volumes of a restored cluster may not all be held.
     if markers::load(paths)?.finished.is_empty() {
         return Ok((None, 0));
     }
-    listing::read(&Api::new(paths)?.kube(), nodes).await
+    listing::read(&local?, nodes).await
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use crate::cluster_dns::node_resolver::NodeResolver;
 use crate::cluster_dns::upstream::{self, Outdated};
 use crate::host::resolv_conf;
+use crate::kubernetes::fields::ObjectExt;
 use crate::paths::Paths;
 use quorate_proto::v1::{CheckName, Code, Finding, Problem, RepairKind};
 use std::time::Duration;
@@ -45,7 +46,7 @@ async fn dns_pods(paths: &Paths, node: &str, resolver: &NodeResolver) -> Option<
     let Outdated { pod, has, node_has } = outdated.ok()?.ok()?.pop()?;
     let what = format!("the cluster's DNS forwards to {has}, but the node now has {node_has}");
     let problem = Problem::new(Code::ResolverChanged, what)
-        .at(pod.metadata.qualified_name())
+        .at(pod.qualified_name())
         .because("a pod keeps the name servers that its node had when it was created");
     let finding = problem.warning(CheckName::DNSUpstream);
     Some(finding.with_repair(RepairKind::RestartDns))

@@ -3,9 +3,9 @@
 //! So while no controller runs yet, the webhooks that are served from inside the cluster get a match condition that leaves out volumes
 //! and ConfigMaps. No webhook is asked about that change, and the condition's name is all that is needed to undo it.
 
-use crate::json::array;
 use crate::kubernetes::prelude::*;
 use crate::kubernetes::slim::Verbatim;
+use crate::yaml::list;
 use k8s_openapi::api::admissionregistration::v1::{
     MutatingWebhookConfiguration, ValidatingWebhookConfiguration,
 };
@@ -35,7 +35,7 @@ pub async fn end_exemption(client: &Client) -> Result<(), Problem> {
 
 /// The webhook's match conditions, without the one that quorate adds.
 fn own_conditions(webhook: &Value) -> Vec<Value> {
-    let all = array(&webhook["matchConditions"]).iter();
+    let all = webhook["matchConditions"].as_array().into_iter().flatten();
     all.filter(|condition| condition["name"] != CONDITION)
         .cloned()
         .collect()
@@ -52,11 +52,11 @@ where
     K: k8s_openapi::Metadata<Ty = ObjectMeta> + Clone + Debug + DeserializeOwned,
 {
     let patch = |configuration: &Verbatim<K>| {
-        let present = array(&configuration.json()["webhooks"]);
+        let present = list(&configuration.json()["webhooks"]).map_err(Problem::internal)?;
         let mut webhooks = present.to_vec();
         for webhook in &mut webhooks {
             let wanted = conditions(webhook);
-            if wanted != array(&webhook["matchConditions"]) {
+            if list(&webhook["matchConditions"]) != Ok(&wanted[..]) {
                 webhook["matchConditions"] = wanted.into();
             }
         }

@@ -2,6 +2,7 @@
 
 use crate::context::{Context, Done, Outcome};
 use crate::kubernetes::prelude::*;
+use crate::kubernetes::services::LOAD_BALANCERS;
 use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::discovery::v1::Endpoint;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
@@ -21,7 +22,7 @@ pub async fn run(context: &Context) -> Done {
         hosts: hosts(&ingresses),
         ..EntranceSurvey::default()
     };
-    let load_balancers = ListParams::default().fields("spec.type=LoadBalancer");
+    let load_balancers = ListParams::default().fields(LOAD_BALANCERS);
     let services = Api::<Slim<Service>>::all(client.clone());
     let balanced = services
         .list_map(&load_balancers, |it| Some(it.qualified_name()))

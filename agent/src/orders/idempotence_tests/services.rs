@@ -2,7 +2,6 @@
 
 use super::harness::{Case, case};
 use super::objects::is_control_plane;
-use crate::kubernetes::services::TRAEFIK_DEPLOYMENT;
 use quorate_proto::entrances::{CHAIN_FILE, KEY_FILE, TRAEFIK_LAYOUT};
 use quorate_proto::v1::Distribution::Kubeadm;
 use quorate_proto::v1::order::Action;
@@ -47,7 +46,7 @@ pub fn fit_traefik() -> Case {
         is_control_plane(env);
         let metadata = json!({"name": "traefik", "annotations": {TRAEFIK_LAYOUT: "old"}});
         env.api.put(
-            TRAEFIK_DEPLOYMENT,
+            "/apis/apps/v1/namespaces/traefik/deployments/traefik",
             json!({"metadata": metadata, "spec": {"replicas": 1}}),
         );
     })

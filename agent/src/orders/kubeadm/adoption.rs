@@ -10,9 +10,9 @@ pub mod tests;
 use super::join_material::ca_hash;
 use crate::context::{Context, Done, Outcome, malformed};
 use crate::host::files;
-use crate::json::parse_yaml;
 use crate::kubeadm::baseline;
 use crate::state::{earlier_coordinator, markers};
+use crate::yaml::parse_yaml;
 use quorate_proto::v1::{Adopt, Code, Discover, Problem};
 use serde::de::DeserializeOwned;
 

@@ -8,14 +8,15 @@ use crate::host::files;
 use crate::kubeadm::command::capture_stdout;
 use crate::kubeadm::config::Config;
 use crate::kubeadm::{ownership, wait};
-use crate::kubernetes::api::{self, Api};
 use crate::kubernetes::health::workload::Workload;
 use crate::kubernetes::inventory::{self, ADMINS, BuiltIn, copies::Copies};
 use crate::kubernetes::kubeconfig::Kubeconfig;
-
+use crate::kubernetes::prelude::*;
 use crate::net::http::Target;
 use crate::orders::nodes::recreate;
 use crate::orders::spread_dns;
+use k8s_openapi::api::core::v1::Namespace;
+use k8s_openapi::api::rbac::v1::ClusterRoleBinding;
 use quorate_proto::kubeadm::documents::read;
 use quorate_proto::v1::{
     ApplyManifests, Code, Inventory, ListMissing, MissingObject, ObjectOwner, Problem, PutBack,
@@ -26,21 +27,21 @@ use std::time::Duration;
 const AUTHORIZED_WITHIN: Duration = Duration::from_secs(20);
 
 /// The next report has the same result.
-async fn read_afresh(context: &Context, api: &mut Api) -> Result<Vec<MissingObject>, Problem> {
+async fn read_afresh(context: &Context, client: &Client) -> Result<Vec<MissingObject>, Problem> {
     let mut copies = Copies::load(&context.paths, &context.cluster()?.id);
-    let missing = inventory::missing(api, &mut copies).await?;
+    let missing = inventory::missing(client, &mut copies).await?;
     files::write_json(&inventory::newest_file(&context.paths), &missing)?;
     Ok(missing)
 }
 
 pub async fn list(context: &Context, order: &ListMissing) -> Done {
-    let mut api = Api::new(&context.paths)?;
-    let mut missing = read_afresh(context, &mut api).await?;
+    let client = client::admin(&context.paths)?;
+    let mut missing = read_afresh(context, &client).await?;
     if missing
         .iter()
         .all(|object| object.unseen || object.name != ADMINS)
     {
-        let mut of_nodes = recreate::missing(&recreate::all(&api.kube()).await?, &order.nodes);
+        let mut of_nodes = recreate::missing(&recreate::all(&client).await?, &order.nodes);
         of_nodes.retain(|object| !missing.contains(object));
         missing.extend(of_nodes);
     }
@@ -54,40 +55,40 @@ pub async fn list(context: &Context, order: &ListMissing) -> Done {
 
 pub async fn run(context: &Context, action: &ApplyManifests, order: &PutBack) -> Done {
     ownership::require(context)?;
-    let mut api = Api::new(&context.paths)?;
+    let client = client::admin(&context.paths)?;
     let copies = Copies::load(&context.paths, &context.cluster()?.id);
     if order.objects.iter().any(|name| name == ADMINS) {
-        authorize_admins(context, &mut api).await?;
+        authorize_admins(context, &client).await?;
     }
     for node in &order.nodes {
-        recreate::run(context, &api.kube(), node, copies.node(&node.name)).await?;
+        recreate::run(context, &client, node, copies.node(&node.name)).await?;
     }
-    create_built_in(context, &mut api, &copies, &order.objects).await?;
+    create_built_in(context, &client, &copies, &order.objects).await?;
     addons::put_back(context, action, &order.objects).await?;
-    recreate::await_kubelets(context, &api.kube(), &order.nodes).await;
-    read_afresh(context, &mut api).await?;
+    recreate::await_kubelets(context, &client, &order.nodes).await;
+    read_afresh(context, &client).await?;
     Ok(Outcome::done())
 }
 
 async fn create_built_in(
     context: &Context,
-    api: &mut Api,
+    client: &Client,
     copies: &Copies,
     names: &[String],
 ) -> Result<(), Problem> {
     // In reverse, a workload comes after what its pods need.
     for wanted in inventory::built_in().into_iter().rev() {
-        if !names.contains(&wanted.name) || api.exists(&wanted.path).await? {
+        let api = wanted.api(client);
+        if !names.contains(&wanted.name) || api.exists(wanted.own_name).await? {
             continue;
         }
         if let Some(copy) = copies.get(&wanted.name) {
-            api.create(&wanted.collection, copy).await?;
+            api.create_from(copy).await?;
         } else {
-            api.create(&wanted.collection, &generate(context, &wanted).await?)
-                .await?;
-            if wanted.path == Workload::coredns().path() {
+            api.create_from(&generate(context, &wanted).await?).await?;
+            if wanted.name == Workload::coredns().to_string() {
                 spread_dns::patch_new_deployment(context).await?;
-            } else if wanted.path == Workload::kube_proxy().path() {
+            } else if wanted.name == Workload::kube_proxy().to_string() {
                 bootstrap::request_cpu_for_kube_proxy(context).await?;
             }
         }
@@ -123,7 +124,7 @@ async fn generate(context: &Context, wanted: &BuiltIn) -> Result<Value, Problem>
 }
 
 /// Without this binding only `system:masters` may do anything, so a short-lived certificate of that group creates it.
-async fn authorize_admins(context: &Context, api: &mut Api) -> Result<(), Problem> {
+async fn authorize_admins(context: &Context, client: &Client) -> Result<(), Problem> {
     const GROUP: &str = "kubeadm:cluster-admins";
     let config = Config::of(context)?.for_init();
     let words = [
@@ -140,24 +141,21 @@ async fn authorize_admins(context: &Context, api: &mut Api) -> Result<(), Proble
     files::remove(&file)?;
     let target = Target {
         tls: kubeconfig?.tls()?,
-        ..api::target(&context.paths)?
+        ..client::admin_target(&context.paths)?
     };
     let binding = json!({
         "metadata": {"name": GROUP},
         "roleRef": {"kind": "ClusterRole", "name": "cluster-admin"},
         "subjects": [{"kind": "Group", "name": GROUP}],
     });
-    Api::at(target)
-        .create(
-            "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings",
-            &binding,
-        )
-        .await?;
+    let bindings = Api::<ClusterRoleBinding>::all(client::connect(target, client::CALL_TIMEOUT)?);
+    bindings.create_from(&binding).await?;
+    let namespaces = Api::<Namespace>::all(client.clone());
     wait::until(
         context,
         "admin.conf to be authorized",
         AUTHORIZED_WITHIN,
-        async || api.exists("/api/v1/namespaces/kube-system").await.map(drop),
+        async || namespaces.exists("kube-system").await.map(drop),
     )
     .await
 }
@@ -172,7 +170,7 @@ mod tests {
     #[tokio::test]
     async fn a_node_that_was_registered_again_misses_its_role() {
         let fake = FakeApi::start().await;
-        let mut api = Api::new(&fake.paths).unwrap();
+        let client = fake.kube();
         let mut copies = Copies::default();
         for (label, expected) in [
             ("a", false),
@@ -184,7 +182,7 @@ mod tests {
                 NODES,
                 json!({"items": [{"metadata": {"name": "n1", "labels": {label: ""}}}]}),
             );
-            let missing = inventory::missing(&mut api, &mut copies).await.unwrap();
+            let missing = inventory::missing(&client, &mut copies).await.unwrap();
             assert_eq!(
                 missing
                     .iter()
@@ -198,13 +196,13 @@ mod tests {
     async fn a_deleted_object_returns_with_its_edits_and_one_that_never_existed_is_not_missed() {
         const COREFILE: &str = "/api/v1/namespaces/kube-system/configmaps/coredns";
         let fake = FakeApi::start().await;
-        let mut api = Api::new(&fake.paths).unwrap();
+        let client = fake.kube();
         let mut copies = Copies::default();
-        let edited = json!({"metadata": {"name": "coredns"}, "data": {"Corefile": "edited"}});
+        let edited = json!({"metadata": {"name": "coredns", "namespace": "kube-system"}, "data": {"Corefile": "edited"}});
         fake.put(COREFILE, edited.clone());
         fake.put(&Workload::coredns().path(), json!({}));
         fake.put(&Workload::kube_proxy().path(), json!({}));
-        let absent = inventory::missing(&mut api, &mut copies).await.unwrap();
+        let absent = inventory::missing(&client, &mut copies).await.unwrap();
         assert!(
             absent
                 .iter()
@@ -212,7 +210,7 @@ mod tests {
         );
 
         fake.remove(COREFILE);
-        let missing = inventory::missing(&mut api, &mut copies).await.unwrap();
+        let missing = inventory::missing(&client, &mut copies).await.unwrap();
         let names = Vec::from_iter(
             missing
                 .into_iter()
@@ -221,13 +219,13 @@ mod tests {
         );
         assert_eq!(names, ["ConfigMap kube-system/coredns"]);
         let context = context_at(&fake.paths);
-        create_built_in(&context, &mut api, &copies, &names)
+        create_built_in(&context, &client, &copies, &names)
             .await
             .unwrap();
         assert_eq!(fake.get(COREFILE), edited);
 
         fake.put(COREFILE, json!({"data": "newer"}));
-        create_built_in(&context, &mut api, &copies, &names)
+        create_built_in(&context, &client, &copies, &names)
             .await
             .unwrap();
         assert_eq!(fake.get(COREFILE)["data"], "newer");

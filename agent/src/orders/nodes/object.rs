@@ -70,7 +70,6 @@ async fn delete_unwritten(nodes: &Api<Node>, name: &str) -> Result<bool, Problem
                 .next("run `quorate status` to see the node and the next steps"),
         );
     }
-    // The name is the answer's, so an answer that is no Node deletes nothing.
     nodes
         .delete_if_present(node.name(), &node.if_unchanged())
         .await

@@ -4,27 +4,18 @@ use crate::cluster_dns::node_resolver::NodeResolver;
 use crate::cluster_dns::upstream::{self, Outdated};
 use crate::context::Context;
 use crate::host::{files, resolv_conf};
-use crate::json::lenient_structs;
 use crate::kubeadm::{pending_restarts, wait};
-use crate::kubernetes::api::{Api, kubelet_target};
 use crate::kubernetes::health::dns;
-use crate::kubernetes::types::{Pod, TargetRef};
+use crate::kubernetes::objects::{in_system, pods};
+use crate::kubernetes::prelude::*;
+use k8s_openapi::api::core::v1::{Endpoints, Pod};
 use quorate_proto::v1::{Code, Problem};
 use std::net::IpAddr;
 use std::time::Duration;
 
-/// A kubelet may read the Endpoints of a Service, but not its EndpointSlices.
-const DNS_ENDPOINTS: &str = "/api/v1/namespaces/kube-system/endpoints/kube-dns";
 const DNS_PORT: u16 = 53;
 /// For an evicted pod to end, or for its successor to become ready.
 const REPLACED_WITHIN: Duration = Duration::from_secs(120);
-
-lenient_structs! {
-    struct Endpoints { subsets: Vec<Subset> }
-    /// `addresses` has only the ready pods.
-    struct Subset { addresses: Vec<Address> }
-    struct Address { target_ref: TargetRef }
-}
 
 /// The change is a local edit, which updates keep.
 pub async fn use_the_hosts_file(context: &Context) -> Result<(), Problem> {
@@ -47,20 +38,20 @@ pub async fn evict_outdated_dns(context: &Context) -> Result<(), Problem> {
     let Some(resolver) = NodeResolver::of_running_kubelet(paths).await else {
         return Ok(());
     };
-    let mut api = Api::at(kubelet_target(paths)?);
+    let client = client::kubelet(paths)?;
     for Outdated { pod, .. } in upstream::outdated(paths, node, &resolver).await? {
         require_an_answer(&files::text_or_empty(&paths.at(&resolver.file))).await?;
-        let name = &pod.metadata.name;
+        let name = pod.name();
         let what = format!("the DNS pod {name} to be evicted while another one is ready");
         wait::until(context, &what, REPLACED_WITHIN, async || {
-            require_another(&mut api, &pod).await?;
-            api.evict(&pod.metadata).await
+            require_another(&client, &pod).await?;
+            pods::evict(&client, &pod).await
         })
         .await?;
         context.say(format!("evicted the DNS pod {name}"));
         // Until then, the Endpoints may still list it.
         wait::until(context, "the DNS pod to end", REPLACED_WITHIN, async || {
-            let remaining = upstream::pods(&mut api, node).await?;
+            let remaining = upstream::pods(&client, node).await?;
             match remaining
                 .iter()
                 .any(|it| it.metadata.uid == pod.metadata.uid)
@@ -89,10 +80,16 @@ async fn require_an_answer(of_node: &str) -> Result<(), Problem> {
         .next("correct the node's name servers, and run the repair again; the DNS pods keep their former ones"))
 }
 
-async fn require_another(api: &mut Api, pod: &Pod) -> Result<(), Problem> {
-    let endpoints: Endpoints = api.get_or_empty(DNS_ENDPOINTS).await?;
-    let mut ready = endpoints.subsets.iter().flat_map(|it| &it.addresses);
-    match ready.any(|it| it.target_ref.uid != pod.metadata.uid) {
+/// A kubelet may read the Endpoints of a Service, but not its EndpointSlices. Their `addresses` have only the ready pods.
+async fn require_another(client: &Client, pod: &Pod) -> Result<(), Problem> {
+    let endpoints = in_system::<Endpoints>(client).find("kube-dns").await?;
+    let subsets = endpoints.iter().flat_map(|it| items(&it.subsets));
+    let mut ready = subsets.flat_map(|it| items(&it.addresses));
+    match ready.any(|it| {
+        it.target_ref
+            .as_ref()
+            .is_none_or(|it| it.uid != pod.metadata.uid)
+    }) {
         true => Ok(()),
         false => Err(Problem::new(
             Code::NotReady,

@@ -5,7 +5,6 @@ use crate::context::Context;
 use crate::findings::{fatal, ok};
 use crate::host::tool::{Output, Tool};
 use crate::host::{files, service};
-use crate::json::array;
 use crate::kubeadm::baseline;
 use crate::kubeadm::command::KUBEADM;
 use crate::kubeadm::config::Config;
@@ -105,7 +104,8 @@ pub async fn servers(context: &Context, images: &[String]) -> Result<Vec<Finding
     for (key, program) in SERVERS {
         let given = documents
             .field("ClusterConfiguration", &[key, "extraArgs"])
-            .map_or(&[][..], array);
+            .map_or(Ok(&[][..]), crate::yaml::list)
+            .map_err(|reason| crate::context::malformed(format!("{key}.extraArgs {reason}")))?;
         let image = images
             .iter()
             .find(|it| it.contains(&format!("/{program}:")));

@@ -1,6 +1,5 @@
 //! Adapts the static pod manifests that kubeadm generates to a running control plane, and compares them. Pure.
 
-use crate::json::array;
 use crate::kubeadm::etcd_data_guard;
 use crate::kubeadm::etcd_manifest::{self, arguments_mut, parse, to_yaml};
 use crate::kubernetes::prelude::*;
@@ -95,7 +94,13 @@ pub fn is_run_by(manifest: &str, arguments: &[String]) -> bool {
     let pod = parse(manifest).unwrap_or_default();
     let container = &pod["spec"]["containers"][0];
     // Read as a `Pod`, one word that is no string would make the whole manifest unreadable.
-    let words = |key: &str| array(&container[key]).iter().filter_map(Value::as_str);
+    let words = |key: &str| {
+        container[key]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter_map(Value::as_str)
+    };
     let wanted = Vec::from_iter(words("command").chain(words("args")));
     let mut pairs = wanted.iter().rev().zip(arguments.iter().rev());
     wanted.len() <= arguments.len()

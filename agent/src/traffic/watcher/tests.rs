@@ -1,9 +1,8 @@
 use super::*;
-use crate::cluster_dns::snapshot::record_path;
-use crate::kubernetes::health::dns;
-use crate::kubernetes::testing::FakeApi;
-use crate::kubernetes::types::{EndpointSlice, Pod};
+use crate::kubernetes::testing::{FakeApi, object};
 use crate::traffic::testing::{closed_port, pod, silent_port, slice};
+use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::discovery::v1::EndpointSlice;
 use serde_json::json;
 use std::net::SocketAddr;
 
@@ -44,20 +43,12 @@ async fn round(fake: &FakeApi, watcher: &mut Watcher, a: Reach) -> [bool; 2] {
         };
         watcher.machines.insert(machine, watch::channel(reach).1);
     }
-    fake.put(
-        "/apis/discovery.k8s.io/v1/endpointslices",
-        json!({"items": [fake.get(SLICE)]}),
-    );
-    fake.put(
-        "/api/v1/pods?fieldSelector=spec.nodeName%3Da",
-        json!({"items": [fake.get(POD)]}),
-    );
     watcher.round().await.unwrap();
-    let slice = EndpointSlice::from(fake.get(SLICE));
-    assert!(slice.endpoints[1].is_ready());
+    let slice: EndpointSlice = object(fake.get(SLICE));
+    assert!(endpoints::is_ready(&slice.endpoints[1]));
     [
-        slice.endpoints[0].is_ready(),
-        Pod::from(fake.get(POD)).is_ready(),
+        endpoints::is_ready(&slice.endpoints[0]),
+        object::<Pod>(fake.get(POD)).is_ready(),
     ]
 }
 
@@ -109,10 +100,14 @@ async fn without_a_policy_only_the_managed_dns_is_withdrawn() {
         let fake = cluster(silent).await;
         scope::store(&fake.paths, false);
         if is_dns {
-            fake.put(&dns::slices_path(), json!({"items": [fake.get(SLICE)]}));
+            let slices = "/apis/discovery.k8s.io/v1/namespaces/kube-system/endpointslices?labelSelector=kubernetes.io/service-name=kube-dns";
+            fake.put(slices, json!({"items": [fake.get(SLICE)]}));
         }
         if is_managed {
-            fake.put(&record_path(), json!({}));
+            fake.put(
+                "/api/v1/namespaces/kube-system/configmaps/quorate-dns",
+                json!({}),
+            );
         }
         let [mut b, _] = watchers(&fake);
         assert_eq!(

@@ -1,10 +1,11 @@
 //! Reads and writes objects as JSON, through the agent's client.
 
 use anyhow::{Context, Result};
-use quorate_agent::kubernetes::api::Api;
+use http::{Method, Request, header};
+use quorate_agent::kubernetes::calls::{CONFLICT, NOT_FOUND, path_exists, read_path};
+use quorate_agent::kubernetes::client;
 use quorate_agent::paths::Paths;
-use serde_json::Value;
-use std::cell::RefCell;
+use serde_json::{Value, json};
 use tokio::runtime::{Builder, Runtime};
 
 /// The path of an API group's version, and a plural name in it.
@@ -28,7 +29,7 @@ pub const STORAGE_CLASSES: Resource = Resource("/apis/storage.k8s.io/v1", "stora
 pub const VOLUMES: Resource = Resource("/api/v1", "persistentvolumes");
 
 pub struct Client {
-    api: RefCell<Api>,
+    client: kube::Client,
     runtime: Runtime,
 }
 
@@ -36,14 +37,39 @@ impl Client {
     pub fn new(paths: &Paths) -> Result<Self> {
         let runtime = Builder::new_current_thread().enable_all().build()?;
         Ok(Client {
-            api: RefCell::new(runtime.block_on(async { Api::new(paths) })?),
+            client: runtime.block_on(async { client::admin(paths) })?,
             runtime,
         })
     }
 
     /// Runs a function of the agent that takes its client.
-    pub fn call<T>(&self, function: impl AsyncFnOnce(&mut Api) -> T) -> T {
-        self.runtime.block_on(function(&mut self.api.borrow_mut()))
+    pub fn call<T>(&self, function: impl AsyncFnOnce(&kube::Client) -> T) -> T {
+        self.runtime.block_on(function(&self.client))
+    }
+
+    pub fn find(&self, path: &str) -> Result<Option<Value>> {
+        Ok(self.runtime.block_on(read_path(&self.client, path))?)
+    }
+
+    pub fn exists(&self, path: &str) -> Result<bool> {
+        Ok(self.runtime.block_on(path_exists(&self.client, path))?)
+    }
+
+    /// A PATCH is a merge patch. Returns `None` on a conflict, and if the object does not exist.
+    pub fn write(&self, method: Method, path: &str, body: &Value) -> Result<Option<Value>> {
+        let content_type = match method == Method::PATCH {
+            true => "application/merge-patch+json",
+            false => "application/json",
+        };
+        let request = Request::builder().method(method).uri(path);
+        let request = request.header(header::CONTENT_TYPE, content_type);
+        let sent = self
+            .client
+            .request(request.body(body.to_string().into_bytes())?);
+        Ok(client::unless(
+            &[NOT_FOUND, CONFLICT],
+            self.runtime.block_on(sent),
+        )?)
     }
 
     /// The objects of a kind without namespaces, or those of all namespaces.
@@ -73,7 +99,8 @@ impl Collection<'_> {
     }
 
     pub fn list(&self) -> Result<Vec<Value>> {
-        Ok(self.client.call(async |api| api.list(&self.path).await)?)
+        let list = self.client.find(&self.path)?.unwrap_or_default();
+        Ok(list["items"].as_array().cloned().unwrap_or_default())
     }
 
     pub fn get(&self, name: &str) -> Result<Value> {
@@ -87,30 +114,25 @@ impl Collection<'_> {
     }
 
     fn find(&self, name: &str) -> Result<Option<Value>> {
-        let path = self.path_of(name);
-        Ok(self.client.call(async |api| api.get(&path).await)?)
+        self.client.find(&self.path_of(name))
     }
 
     pub fn create(&self, object: &Value) -> Result<Value> {
-        let created = self
-            .client
-            .call(async |api| api.create(&self.path, object).await)?;
-        created.with_context(|| format!("{} exists already", self.path_of(name_of(object))))
+        let created = self.client.write(Method::POST, &self.path, object)?;
+        created.with_context(|| format!("cannot create {}", self.path_of(name_of(object))))
     }
 
     /// Applies a merge patch. `name` may end with a subresource, such as `/status`.
     pub fn patch(&self, name: &str, patch: &Value) -> Result<Value> {
         let path = self.path_of(name);
-        let patched = self
-            .client
-            .call(async |api| api.merge(&path, patch).await)?;
-        patched.with_context(|| format!("{path} has changed meanwhile"))
+        let patched = self.client.write(Method::PATCH, &path, patch)?;
+        patched.with_context(|| format!("{path} is gone, or has changed meanwhile"))
     }
 
     pub fn delete(&self, name: &str) -> Result<()> {
         let path = self.path_of(name);
-        let existed = self.client.call(async |api| api.delete(&path).await)?;
-        anyhow::ensure!(existed, "{path} does not exist");
+        let deleted = self.client.write(Method::DELETE, &path, &json!({}))?;
+        anyhow::ensure!(deleted.is_some(), "{path} does not exist");
         Ok(())
     }
 }

@@ -2,6 +2,7 @@
 
 use super::client::{CLAIMS, Client, NODES, PODS, is_deleted, name_of};
 use anyhow::{Context, Result};
+use http::Method;
 use jiff::{SignedDuration, Timestamp};
 use quorate_agent::paths::Paths;
 use serde_json::{Value, json};
@@ -154,16 +155,16 @@ fn advance(api: &Client, pod: &Value) -> Result<()> {
     if is_deleted(pod) {
         let options =
             json!({"gracePeriodSeconds": 0, "preconditions": {"uid": pod["metadata"]["uid"]}});
-        api.call(async |api| api.delete_with_options(&path, &options).await)?;
+        api.write(Method::DELETE, &path, &options)?;
     } else if pod["spec"]["nodeName"].is_null() && lacks_volume(api, pod)? {
         let unschedulable =
             json!({"type": "PodScheduled", "status": "False", "reason": "Unschedulable"});
         let patch = json!({"status": {"conditions": [unschedulable]}});
-        api.call(async |api| api.merge(&format!("{path}/status"), &patch).await)?;
+        api.write(Method::PATCH, &format!("{path}/status"), &patch)?;
     } else if pod["spec"]["nodeName"].is_null() {
         let binding =
             json!({"metadata": {"name": name_of(pod)}, "target": {"name": node_for(api, pod)?}});
-        api.call(async |api| api.create(&format!("{path}/binding"), &binding).await)?;
+        api.write(Method::POST, &format!("{path}/binding"), &binding)?;
     } else if pod["status"]["containerStatuses"].is_null() {
         play(api, pod, Behavior::of(pod))?;
     }

@@ -2,8 +2,9 @@
 
 use super::client::Client;
 use super::process::Process;
-use super::{PATIENCE, credentials, wait_for};
+use super::{credentials, wait_for};
 use anyhow::{Context, Result};
+use quorate_agent::kubernetes::calls::get;
 use quorate_agent::paths::Paths;
 use quorate_tests::kit::programs::Programs;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
@@ -33,9 +34,9 @@ impl Servers {
         };
         let client = Client::new(paths)?;
         servers.wait_until("the API server", || {
-            let readiness = client.call(async |api| api.text("/readyz", PATIENCE).await);
-            let default = client.call(async |api| api.exists("/api/v1/namespaces/default").await);
-            Ok(default? && readiness.is_some())
+            let readiness = get("/readyz", "*/*")?;
+            let readiness = client.call(async |it| it.request_text(readiness).await);
+            Ok(client.exists("/api/v1/namespaces/default")? && readiness.is_ok())
         })?;
         Ok(servers)
     }
@@ -54,9 +55,7 @@ impl Servers {
         self.processes.push(process);
         let client = Client::new(paths)?;
         let account = "/api/v1/namespaces/default/serviceaccounts/default";
-        self.wait_until("the controllers", || {
-            Ok(client.call(async |api| api.exists(account).await)?)
-        })
+        self.wait_until("the controllers", || client.exists(account))
     }
 
     /// Fails at once if a server exits.

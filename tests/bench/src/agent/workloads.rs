@@ -1,15 +1,12 @@
 //! The objects of an ordinary cluster, which cost a lab host nothing to run: no scheduler takes their pods.
 
 use crate::LONG;
-use anyhow::{Result, ensure};
-use quorate_tests::lab::Host;
+use anyhow::Result;
+use quorate_tests::lab::{Host, eventually};
 use quorate_tests::product::kubernetes::{apply, kubectl};
 use serde_json::{Value, json};
-use std::thread::sleep;
-use std::time::{Duration, Instant};
 
 const REPLICAS: usize = 20;
-const POLL: Duration = Duration::from_secs(5);
 
 /// Returns once the controllers have created this many pods.
 pub fn create(host: &Host, pods: usize) -> Result<()> {
@@ -17,8 +14,7 @@ pub fn create(host: &Host, pods: usize) -> Result<()> {
         let objects = application(&format!("app-{first}"), REPLICAS.min(pods - first));
         apply(host, &objects.to_string())?;
     }
-    let begun = Instant::now();
-    loop {
+    eventually(LONG, "the pods to exist", || {
         let counts = kubectl(
             host,
             &[
@@ -27,19 +23,9 @@ pub fn create(host: &Host, pods: usize) -> Result<()> {
                 "-o=jsonpath={.items[*].status.replicas}",
             ],
         )?;
-        let created: usize = counts
-            .split_whitespace()
-            .flat_map(str::parse::<usize>)
-            .sum();
-        if created >= pods {
-            return Ok(());
-        }
-        ensure!(
-            begun.elapsed() < LONG,
-            "only {created} of {pods} pods exist"
-        );
-        sleep(POLL);
-    }
+        let counts = counts.split_whitespace().flat_map(str::parse::<usize>);
+        Ok((counts.sum::<usize>() >= pods).then_some(()))
+    })
 }
 
 /// A Deployment, its Service, and a claim with its volume.

@@ -1,12 +1,12 @@
 //! Reads a cluster's configuration and nodes through the API server of this control plane or, failing that, from its files.
 
 use super::{ca_hash, node, others, read_yaml, refusal};
-use crate::json::parse_yaml;
 use crate::kubeadm::control_plane_role::{CONTROL_PLANE, is_default_taint};
 use crate::kubeadm::documents::Kind;
 use crate::kubeadm::etcd_manifest::value as flag;
 use crate::kubernetes::endpoint::format_host_port;
 use crate::kubernetes::prelude::*;
+use crate::yaml::parse_yaml;
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment};
 use k8s_openapi::api::core::v1::{ConfigMap, Node, Pod};
 

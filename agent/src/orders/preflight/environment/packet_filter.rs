@@ -2,7 +2,6 @@
 
 use crate::findings::ok;
 use crate::host::tool::Tool;
-use crate::json::array;
 use quorate_proto::v1::{CheckName, Code, Finding, Problem, Severity};
 use serde_json::Value;
 use std::time::Duration;
@@ -73,7 +72,7 @@ pub async fn forwarding_obstacle() -> Option<String> {
 
 /// Returns the chains of this hook that drop or reject packets by default.
 fn default_deny_chains(rules: &Value, hook: &str) -> Vec<String> {
-    let items = || array(&rules["nftables"]).iter();
+    let items = || rules["nftables"].as_array().into_iter().flatten();
     let chains = items()
         .map(|item| &item["chain"])
         .filter(|chain| chain["hook"] == hook);
@@ -94,7 +93,11 @@ fn default_deny_chains(rules: &Value, hook: &str) -> Vec<String> {
 
 /// Whether the rule drops or rejects unconditionally.
 fn denies_all(rule: &Value) -> bool {
-    let names = array(&rule["expr"]).iter().filter_map(Value::as_object);
+    let names = rule["expr"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter_map(Value::as_object);
     let names: Vec<&str> = names.flat_map(|it| it.keys()).map(String::as_str).collect();
     let denies = |name: &&str| ["drop", "reject"].contains(name);
     let plain = |name: &&str| denies(name) || ["counter", "log"].contains(name);

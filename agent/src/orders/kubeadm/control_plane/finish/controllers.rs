@@ -3,12 +3,12 @@
 
 use crate::context::Context;
 use crate::host::files;
-use crate::json::parse_yaml;
 use crate::kubeadm::static_pod::Component;
 use crate::kubeadm::user_settings::Documents;
 use crate::kubeadm::{crash_loop, wait};
 use crate::kubernetes::prelude::*;
 use crate::net::tls_probe;
+use crate::yaml::parse_yaml;
 use k8s_openapi::api::core::v1::{Pod, ServiceAccount};
 use quorate_proto::v1::Problem;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
