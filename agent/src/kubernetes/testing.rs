@@ -311,6 +311,9 @@ fn collection(
         objects.insert(path.to_owned(), body.clone());
         return Some((201, success()));
     }
+    if *method == Method::POST && path.contains("dryRun=") {
+        return Some((201, body.clone()));
+    }
     if *method == Method::POST {
         let path = format!("{path}/{}", body["metadata"]["name"].as_str()?);
         if objects.contains_key(&path) {

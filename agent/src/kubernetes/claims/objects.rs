@@ -9,9 +9,6 @@ use quorate_proto::volumes::{DirectoryPath, PROVISIONER};
 use serde::Serialize;
 use std::collections::BTreeMap;
 
-pub const CLAIMS: &str = "/api/v1/persistentvolumeclaims";
-pub const CLASSES: &str = "/apis/storage.k8s.io/v1/storageclasses";
-
 /// The annotations that make a class a default.
 pub const DEFAULT_CLASS: [&str; 2] = [
     "storageclass.kubernetes.io/is-default-class",
@@ -27,7 +24,7 @@ pub const NODE: &str = "quorate.dev/node";
 /// On a claim, by the controller manager.
 const AWAITED_PROVISIONER: &str = "volume.kubernetes.io/storage-provisioner";
 /// On a claim. It comes before the field.
-pub const CLASS_ANNOTATION: &str = "volume.beta.kubernetes.io/storage-class";
+const CLASS_ANNOTATION: &str = "volume.beta.kubernetes.io/storage-class";
 const ONE_NODE_MODES: [&str; 2] = ["ReadWriteOnce", "ReadWriteOncePod"];
 
 /// The deprecated policy Recycle counts as Retain.
