@@ -72,7 +72,7 @@ fn move_the_data_elsewhere(site: &Site) {
     let mut state = site.world.state();
     let claims = state.kubernetes.storage.claims.values_mut();
     for volume in claims.filter_map(|claim| claim.volume.as_mut()) {
-        volume.source = VolumeSource::Elsewhere;
+        volume.source = VolumeSource::Unspecified;
     }
 }
 
