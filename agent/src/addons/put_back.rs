@@ -49,7 +49,7 @@ pub async fn put_back(
     let mut files = Vec::new();
     for manifest in pinned(&action.manifests, pins) {
         let mut names_of_records = records.iter().map(|record| &record.name);
-        if !names_of_records.any(|name| *name == manifest.name || name.is_empty()) {
+        if !names_of_records.any(|name| *name == manifest.name) {
             continue;
         }
         // A release is lost with its namespace.

@@ -3,15 +3,15 @@
 use super::workload::Workload;
 use crate::kubernetes::prelude::*;
 use k8s_openapi::api::core::v1::ConfigMap;
-use kube::api::ObjectMeta;
 use quorate_proto::v1::{Code, Problem};
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::collections::BTreeMap;
 
 /// The ConfigMap that lists the add-ons' workloads, so that every control plane can report on them.
 const ADDONS: &str = "quorate-addons";
+/// Its key that holds the records as JSON.
+const RECORDS: &str = "addons";
 /// Its key that names the control plane which has last begun to apply them.
 const APPLIED_BY: &str = "appliedBy";
 
@@ -62,18 +62,17 @@ pub enum Attempt {
 
 /// Records in the cluster which workloads the add-ons have.
 pub async fn record_addons(client: &Client, addons: &[Addon]) -> Result<(), Problem> {
-    let data = Data::from([("addons".to_owned(), json!(addons).to_string())]);
-    write(client, data).await
+    write(client, RECORDS, json!(addons).to_string()).await
 }
 
 /// Records that this control plane applies the add-ons from now on.
 pub async fn take_over(client: &Client, node: &str) -> Result<(), Problem> {
-    write(client, [(APPLIED_BY.to_owned(), node.to_owned())].into()).await
+    write(client, APPLIED_BY, node.to_owned()).await
 }
 
 /// Fails if another control plane has taken over. That happens while this node's agent is silent, although its order still runs.
 pub async fn ensure_not_taken_over(client: &Client, node: &str) -> Result<(), Problem> {
-    match read(client).await?.get(APPLIED_BY) {
+    match read(client, APPLIED_BY).await? {
         Some(holder) if !holder.is_empty() && holder != node => Err(Problem::new(
             Code::NotReady,
             format!("{holder} has taken over the add-ons"),
@@ -82,30 +81,21 @@ pub async fn ensure_not_taken_over(client: &Client, node: &str) -> Result<(), Pr
     }
 }
 
-type Data = BTreeMap<String, String>;
-
 fn config_maps(client: &Client) -> Api<ConfigMap> {
     Api::namespaced(client.clone(), "kube-system")
 }
 
-async fn read(client: &Client) -> Result<Data, Problem> {
+async fn read(client: &Client, key: &str) -> Result<Option<String>, Problem> {
     let object = config_maps(client).find(ADDONS).await?;
-    Ok(object.and_then(|it| it.data).unwrap_or_default())
+    Ok(object.and_then(|it| it.data?.remove(key)))
 }
 
-async fn write(client: &Client, data: Data) -> Result<(), Problem> {
+async fn write(client: &Client, key: &str, value: String) -> Result<(), Problem> {
     let api = config_maps(client);
-    let object = ConfigMap {
-        metadata: ObjectMeta {
-            name: Some(ADDONS.to_owned()),
-            ..ObjectMeta::default()
-        },
-        data: Some(data),
-        ..ConfigMap::default()
-    };
+    let object = json!({"metadata": {"name": ADDONS}, "data": {key: value}});
     let written = match api.exists(ADDONS).await? {
-        true => api.merge(ADDONS, &json!(object)).await?,
-        false => api.create_if_absent(&object).await?,
+        true => api.merge(ADDONS, &object).await?,
+        false => api.create_from(&object).await?,
     };
     let conflict = || {
         Problem::new(Code::ApiRefused, "the ConfigMap was modified concurrently")
@@ -116,31 +106,12 @@ async fn write(client: &Client, data: Data) -> Result<(), Problem> {
 
 /// `None` if no add-ons have been applied.
 pub async fn recorded_addons(client: &Client) -> Result<Option<Vec<Addon>>, Problem> {
-    let data = read(client).await?;
-    if let Some(addons) = parse(&data, "addons")? {
-        return Ok(Some(addons));
-    }
-    // The first releases stored only the workloads.
-    let as_one_addon = |workloads| {
-        vec![Addon {
-            applied: true,
-            workloads,
-            ..Addon::default()
-        }]
-    };
-    Ok(parse(&data, "workloads")?.map(as_one_addon))
-}
-
-fn parse<T: DeserializeOwned>(data: &Data, key: &str) -> Result<Option<T>, Problem> {
-    let parsed = data.get(key).map(|text| serde_json::from_str(text));
+    let records = read(client, RECORDS).await?;
+    let parsed = records.map(|text| serde_json::from_str(&text));
+    // The copy that returns is intact, because a control plane stores no copies while this fails.
     parsed.transpose().map_err(|error| {
-        Problem::new(
-            Code::ClusterObject,
-            format!("the ConfigMap kube-system/{ADDONS} is damaged"),
-        )
-        .because(format!("{key}: {error}"))
-        .next(format!(
-            "undo the edit, or remove the key {key} and apply the cluster file again"
-        ))
+        Problem::new(Code::ClusterObject, format!("the ConfigMap kube-system/{ADDONS} is damaged"))
+            .because(error.to_string())
+            .next(format!("kubectl -n kube-system delete configmap {ADDONS}; then `quorate repair ClusterObjects` puts its last copy back"))
     })
 }

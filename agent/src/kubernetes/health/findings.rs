@@ -22,12 +22,7 @@ pub const CONTROLLERS: [(CheckName, &str); 2] = [
 
 type Verdict = (Severity, Problem);
 
-/// DNS, kube-proxy and the add-ons.
-pub async fn check_cluster(client: &Client, paths: &Paths) -> Result<Vec<Finding>, Problem> {
-    Ok(check_cluster_and_addons(client, paths).await?.0)
-}
-
-/// Returns the findings of [`check_cluster`], and one finding for each add-on.
+/// Returns the findings of DNS, kube-proxy and all add-ons together, and one finding for each add-on.
 pub async fn check_cluster_and_addons(
     client: &Client,
     paths: &Paths,
@@ -38,7 +33,15 @@ pub async fn check_cluster_and_addons(
         of_component(CheckName::KubeProxy, proxy),
     ];
     let mut each = Vec::new();
-    if let Some(addons) = recorded_addons(client).await? {
+    let recorded = match recorded_addons(client).await {
+        // A damaged record hides nothing else, and its problem says how to mend it.
+        Err(damaged) if damaged.code == Code::ClusterObject => {
+            findings.push(finding(CheckName::Addons, (Severity::Warning, damaged)));
+            None
+        }
+        recorded => recorded?,
+    };
+    if let Some(addons) = recorded {
         let mut worst = ok(format!(
             "{0} of {0} workloads available",
             addons.iter().flat_map(|it| &it.workloads).count()
@@ -262,7 +265,10 @@ mod tests {
 
     async fn found(api: &FakeApi, name: &str) -> (Severity, String) {
         let client = api.kube();
-        let mut all = check_cluster(&client, &api.paths).await.unwrap();
+        let mut all = check_cluster_and_addons(&client, &api.paths)
+            .await
+            .unwrap()
+            .0;
         all.extend(check_node(&client, &api.paths, "n1").await.unwrap());
         let finding = all.into_iter().find(|it| it.name == name).unwrap();
         (finding.severity(), finding.problem.unwrap().to_string())
@@ -362,12 +368,19 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_damaged_record_does_not_read_as_no_addons() {
+    async fn the_oldest_record_is_read_and_a_damaged_one_is_a_warning() {
         let api = FakeApi::start().await;
         let record = "/api/v1/namespaces/kube-system/configmaps/quorate-addons";
-        api.put(record, json!({"data": {"workloads": "[{"}}));
-        let problem = check_cluster(&api.kube(), &api.paths).await.unwrap_err();
-        assert_eq!(problem.code, Code::ClusterObject);
+        let oldest = r#"[{"name":"cni","applied":true,"workloads":[{"kind":"DaemonSet","namespace":"a","name":"b"}]}]"#;
+        for (records, expected, says) in [
+            (oldest, Severity::Fatal, "DaemonSet a/b does not exist"),
+            ("[{", Severity::Warning, "is damaged"),
+        ] {
+            api.put(record, json!({"data": {"addons": records}}));
+            let (severity, text) = found(&api, "Addons").await;
+            assert_eq!(severity, expected, "{text}");
+            assert!(text.contains(says), "{text}");
+        }
     }
 
     #[test]
