@@ -19,9 +19,7 @@ pub struct AddressPins {
 impl AddressPins {
     pub async fn read(client: &Client, context: &Context) -> Result<Self, Problem> {
         let has_ipv4 = (context.node()).is_ok_and(|node| node.address.parse::<Ipv4Addr>().is_ok());
-        let daemon_sets = Api::<DaemonSet>::all(client.clone())
-            .list_all(&everything())
-            .await?;
+        let daemon_sets = all_of::<DaemonSet>(client).await?;
         Ok(AddressPins {
             flannel: !flannel::runs_without_variable(&daemon_sets),
             // Its operator would take the method for a request to turn IPv4 on.

@@ -9,9 +9,7 @@ use super::layout::{KUBECONFIGS, SUPER_ADMIN};
 use super::trust;
 use crate::context::Context;
 use crate::host::{bundle, files, key_pair, service};
-use crate::kubernetes::client;
 use crate::kubernetes::kubeconfig::{Kubeconfig, with_pair_file, with_server};
-use crate::net::http::Target;
 use crate::paths::{KUBELET, Paths};
 use quorate_proto::kubeadm::LOCAL_PROXY;
 use quorate_proto::v1::Problem;
@@ -158,11 +156,6 @@ pub fn node_name(paths: &Paths) -> Option<String> {
             .strip_prefix("system:node:")?
             .to_owned(),
     )
-}
-
-/// The kubelet's API server and client credentials. `None` until kubelet.conf is usable.
-pub fn kubelet_target(paths: &Paths) -> Option<Target> {
-    client::kubelet_target(paths).ok()
 }
 
 #[cfg(test)]

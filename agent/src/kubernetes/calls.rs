@@ -310,6 +310,20 @@ pub async fn read_text(client: &Client, path: &str) -> Result<String, Problem> {
         .map_err(problem)
 }
 
+/// All objects of a kind, without the managed fields, which take most of their memory.
+pub async fn all_of<K>(client: &Client) -> Result<Vec<K>, Problem>
+where
+    K: Resource<DynamicType = ()> + Clone + Debug + DeserializeOwned,
+{
+    let lighten = |mut object: K| {
+        object.meta_mut().managed_fields = None;
+        Some(object)
+    };
+    Api::all(client.clone())
+        .list_map(&in_small_pages(), lighten)
+        .await
+}
+
 /// Selects every object, for [`ApiExt::list_map`] of whole objects. A page of 100 pods takes about 5 MB.
 pub fn in_small_pages() -> ListParams {
     ListParams::default().limit(100)

@@ -23,7 +23,7 @@ pub async fn check(client: &Client, nodes: &[String]) -> Result<Vec<Finding>, Pr
         unmanaged.extend(without_controller(&pods));
         namespaces.extend(pods.iter().map(|it| it.namespace_name().to_owned()));
     }
-    let all = all_budgets(client).await?;
+    let all = all_of::<PodDisruptionBudget>(client).await?;
     let concerned = all
         .iter()
         .filter(|it| namespaces.contains(it.namespace_name()));
@@ -32,10 +32,6 @@ pub async fn check(client: &Client, nodes: &[String]) -> Result<Vec<Finding>, Pr
         None => ok(CheckName::UnmanagedPods, "every pod has a controller"),
     };
     Ok(vec![budgets(concerned), pods])
-}
-
-pub async fn all_budgets(client: &Client) -> Result<Vec<PodDisruptionBudget>, Problem> {
-    Api::all(client.clone()).list_all(&everything()).await
 }
 
 /// The names of the budgets that allow no eviction although all of their pods are healthy.

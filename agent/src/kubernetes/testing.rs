@@ -199,6 +199,10 @@ async fn answer(
                 (409, json!({"message": "another uid"}))
             }
             (Method::PATCH | Method::PUT, Some(object)) => change(object, &body),
+            (Method::DELETE, Some(pod)) if is_graceful(pod, &body) => {
+                pod["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
+                (200, success())
+            }
             (Method::DELETE, Some(_)) => {
                 objects.remove(whole);
                 (200, success())
@@ -360,6 +364,11 @@ fn selects(query: &str, object: &Value) -> bool {
             wanted.map_or(found.is_some(), |_| (found == wanted) == (bare == key))
         })
     })
+}
+
+/// A pod that has a grace period stays until its kubelet has stopped it, unless the delete options waive that.
+fn is_graceful(pod: &Value, options: &Value) -> bool {
+    pod["spec"]["terminationGracePeriodSeconds"].is_u64() && options["gracePeriodSeconds"] != 0
 }
 
 /// Whether the delete options or the patch name a different UID. The fake gives none to what is created.

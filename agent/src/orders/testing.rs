@@ -162,7 +162,7 @@ pub fn binary_artifact(name: &str) -> ArtifactRef {
 pub fn kube_proxy_pod(name: &str, node: &str, endpoint: &str) -> Value {
     json!({
         "metadata": {"name": name, "namespace": "kube-system", "annotations": {kube_proxy::ANNOTATION: endpoint}},
-        "spec": {"nodeName": node},
+        "spec": {"nodeName": node, "terminationGracePeriodSeconds": 30},
         "status": {"conditions": [{"type": "Ready", "status": "True"}]},
     })
 }

@@ -6,9 +6,6 @@ use super::objects::{self, ClaimRef, NODE};
 use crate::kubernetes::prelude::*;
 use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim};
 use k8s_openapi::api::storage::v1::StorageClass;
-use kube::Resource;
-use serde::de::DeserializeOwned;
-use std::fmt::Debug;
 
 use quorate_proto::v1::{Claim, ClaimListing, ClaimPhase, LocalClass, Problem, VolumeSource};
 use quorate_proto::volumes::{CLASS, MAX_CLAIMS, PROVISIONER};
@@ -21,9 +18,9 @@ pub async fn read(
 ) -> Result<(Option<ClaimListing>, usize), Problem> {
     // A hold begins before its volume goes, and ends after that is back. So one of the lists around the volumes has it.
     let earlier_holds = holds::all(client).await?;
-    let volumes: Vec<PersistentVolume> = list(client).await?;
+    let volumes: Vec<PersistentVolume> = all_of(client).await?;
     // A claim is older than its volume. So a volume's claim that this list lacks has been deleted.
-    let claims: Vec<PersistentVolumeClaim> = list(client).await?;
+    let claims: Vec<PersistentVolumeClaim> = all_of(client).await?;
     let count = claims.len() + volumes.len() + earlier_holds.len();
     let holds = earlier_holds.into_iter().chain(holds::all(client).await?);
     let mut all = Objects {
@@ -32,7 +29,7 @@ pub async fn read(
         holds: holds
             .map(|hold| (hold.claim().uid.to_owned(), hold))
             .collect(),
-        classes: list(client).await?,
+        classes: all_of(client).await?,
         node_names: BTreeMap::new(),
     };
     add_late_volumes(client, &mut all).await?;
@@ -47,20 +44,6 @@ pub async fn read(
         Some(listing).filter(|listing| listing.claims.len() <= MAX_CLAIMS),
         count,
     ))
-}
-
-/// All objects of a kind, without the managed fields, which take most of their memory.
-pub async fn list<K>(client: &Client) -> Result<Vec<K>, Problem>
-where
-    K: Resource<DynamicType = ()> + Clone + Debug + DeserializeOwned,
-{
-    let lighten = |mut object: K| {
-        object.meta_mut().managed_fields = None;
-        Some(object)
-    };
-    Api::all(client.clone())
-        .list_map(&in_small_pages(), lighten)
-        .await
 }
 
 /// Returns `None` if the claim has been deleted, also if a newer one has its name.

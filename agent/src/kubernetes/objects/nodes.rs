@@ -58,12 +58,10 @@ pub fn kubelet_version(node: &Node) -> &str {
 }
 
 #[cfg(test)]
-#[cfg(test)]
 pub fn lease_path(name: &str) -> String {
     format!("/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/{name}")
 }
 
-#[cfg(test)]
 #[cfg(test)]
 pub fn pods_path(name: &str) -> String {
     format!("/api/v1/pods?fieldSelector=spec.nodeName%3D{name}")

@@ -5,7 +5,7 @@ use super::own_volume::OwnVolume;
 use crate::context::{Context, malformed};
 use crate::kubernetes::calls::conflict;
 use crate::kubernetes::claims::holds;
-use crate::kubernetes::claims::listing::{self, find_claim};
+use crate::kubernetes::claims::listing::find_claim;
 use crate::kubernetes::claims::objects::{self, ClaimRef, ReclaimPolicy, SELECTED_NODE};
 use crate::kubernetes::prelude::*;
 use crate::orders::problems::Problems;
@@ -98,7 +98,7 @@ pub async fn forget(client: &Client, items: &[Claim]) -> Result<(), Problem> {
             && objects::is_released(volume)
             && ReclaimPolicy::of_volume(volume) == ReclaimPolicy::Delete
     };
-    let all: Vec<PersistentVolume> = listing::list(client).await?;
+    let all: Vec<PersistentVolume> = all_of(client).await?;
     let volumes = Api::<PersistentVolume>::all(client.clone());
     let mut problems = Problems::default();
     for volume in Vec::from_iter(all.iter().filter(is_due)) {

@@ -5,7 +5,7 @@ use crate::context::Context;
 use crate::kubeadm::static_pod::Component;
 use crate::kubeadm::wait;
 use crate::kubernetes::claims::holds::{self, Flag};
-use crate::kubernetes::claims::{listing, objects};
+use crate::kubernetes::claims::objects;
 use crate::kubernetes::prelude::*;
 use crate::kubernetes::slim::Verbatim;
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
@@ -78,7 +78,7 @@ async fn claimed_local_volumes(
     client: &Client,
 ) -> Result<Vec<Verbatim<PersistentVolume>>, Problem> {
     let on_disk = [VolumeSource::Own, VolumeSource::Path, VolumeSource::Driver];
-    let claims: Vec<PersistentVolumeClaim> = listing::list(client).await?;
+    let claims: Vec<PersistentVolumeClaim> = all_of(client).await?;
     let claims = BTreeMap::from_iter(claims.iter().map(|claim| (claim.uid_str(), claim)));
     let keep = |volume: Verbatim<PersistentVolume>| {
         let claim = claims.get(objects::owner(&volume).uid)?;

@@ -5,7 +5,7 @@ mod objects;
 use super::statistics::WriteStats;
 use crate::containerd;
 use crate::context::{Context, Done, Outcome};
-use crate::kubernetes::claims::listing;
+
 use crate::kubernetes::claims::objects::{PROVISIONED_BY, owner};
 use crate::kubernetes::prelude::*;
 use k8s_openapi::api::apps::v1::StatefulSet;
@@ -48,7 +48,7 @@ pub async fn run(context: &Context, order: &VolumeDrill) -> Done {
 
 /// The class that the drill uses. Its claim must get a new volume, because the drill deletes that afterwards.
 async fn storage_class(client: &Client, wanted: &str) -> Result<String, Problem> {
-    let classes: Vec<StorageClass> = listing::list(client).await?;
+    let classes: Vec<StorageClass> = all_of(client).await?;
     let name = |class: &StorageClass| class.name_any();
     let refuse = |what: String| {
         let names = Vec::from_iter(classes.iter().map(name)).join(", ");
@@ -72,7 +72,7 @@ async fn storage_class(client: &Client, wanted: &str) -> Result<String, Problem>
             _ => format!("the storage class {wanted:?} does not exist"),
         });
     };
-    let volumes: Vec<PersistentVolume> = listing::list(client).await?;
+    let volumes: Vec<PersistentVolume> = all_of(client).await?;
     let is_free = |it: &PersistentVolume| {
         text(&it.spec().storage_class_name) == class.name() && owner(it).name.is_empty()
     };
@@ -251,7 +251,7 @@ async fn stuck(client: &Client, code: Code, what: String) -> Problem {
 }
 
 async fn own_volumes(client: &Client) -> Result<Vec<PersistentVolume>, Problem> {
-    let mut volumes: Vec<PersistentVolume> = listing::list(client).await?;
+    let mut volumes: Vec<PersistentVolume> = all_of(client).await?;
     volumes.retain(|it| owner(it).qualified_name() == format!("{NAMESPACE}/{CLAIM}"));
     Ok(volumes)
 }

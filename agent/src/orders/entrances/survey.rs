@@ -17,7 +17,7 @@ const MAX_SERVICES: usize = 250;
 
 pub async fn run(context: &Context) -> Done {
     let client = &client::admin(&context.paths)?;
-    let ingresses = Api::all(client.clone()).list_all(&everything()).await?;
+    let ingresses = all_of::<Ingress>(client).await?;
     let mut survey = EntranceSurvey {
         hosts: hosts(&ingresses),
         ..EntranceSurvey::default()

@@ -10,6 +10,7 @@ use crate::kubernetes::prelude::*;
 use crate::kubernetes::{evictions, key_users};
 use crate::state::next_keys::NextKeys;
 use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use quorate_proto::kubeadm::ours::CERTIFICATES;
 use quorate_proto::v1::{CheckName, ClusterKey, Code, Finding, KeyStage, Problem, RotateKeys};
 
@@ -73,7 +74,7 @@ pub async fn run(context: &Context, order: &RotateKeys) -> Done {
             "these storage plugins are not restarted, because a pod that stays has a volume on their node",
             "delete them once that pod has ended, and before you complete the rotation",
         );
-        let budgets = evictions::all_budgets(client).await?;
+        let budgets = all_of::<PodDisruptionBudget>(client).await?;
         warn(
             evictions::blocking(budgets.iter()),
             "these PodDisruptionBudgets allow no eviction",

@@ -5,7 +5,7 @@ use crate::context::{Context, Done, Outcome};
 use crate::host::{files, service};
 use crate::kubeadm::command::kubeadm;
 use crate::kubeadm::config::Config;
-use crate::kubeadm::kubelet::{self, kubelet_target};
+use crate::kubeadm::kubelet;
 use crate::kubeadm::layout::{BOOTSTRAP_KUBELET, KUBELET_SETTINGS};
 use crate::kubeadm::{baseline, crash_loop, ownership, security, wait};
 use crate::kubernetes::calls::NOT_FOUND;
@@ -63,7 +63,7 @@ pub async fn run(context: &Context, action: &JoinWorker) -> Done {
 /// Ready Node of the same name exists.
 async fn already_joined(context: &Context) -> Result<bool, Problem> {
     let paths = &context.paths;
-    let Some(target) = kubelet_target(paths) else {
+    let Ok(target) = client::kubelet_target(paths) else {
         return Ok(false);
     };
     if !wait_for_kubelet(context, async || {

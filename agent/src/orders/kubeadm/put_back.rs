@@ -41,7 +41,8 @@ pub async fn list(context: &Context, order: &ListMissing) -> Done {
         .iter()
         .all(|object| object.unseen || object.name != ADMINS)
     {
-        let mut of_nodes = recreate::missing(&recreate::all(&client).await?, &order.nodes);
+        let nodes: Vec<_> = all_of(&client).await?;
+        let mut of_nodes = recreate::missing(&nodes, &order.nodes);
         of_nodes.retain(|object| !missing.contains(object));
         missing.extend(of_nodes);
     }

@@ -79,7 +79,7 @@ async fn evict_all(
     };
     if let (Ok(pods), Ok(budgets)) = (
         pods::of_node(client, &order.name).await,
-        evictions::all_budgets(client).await,
+        all_of::<PodDisruptionBudget>(client).await,
     ) {
         // After a timeout, kubectl's own words name no budget. They stay in the step's log.
         let causes = protected(&pods, &budgets);

@@ -42,10 +42,6 @@ pub fn missing(present: &[Node], wanted: &[NodeConfig]) -> Vec<MissingObject> {
     missing
 }
 
-pub async fn all(client: &Client) -> Result<Vec<Node>, Problem> {
-    Api::all(client.clone()).list_all(&everything()).await
-}
-
 fn lacks_role(node: &Node, target: &NodeConfig) -> bool {
     target.member && node.label(CONTROL_PLANE).is_none()
 }
@@ -59,7 +55,7 @@ pub async fn run(
     let name = &target.name;
     let objects = nodes::api(client);
     if !objects.exists(name).await? {
-        let others = all(client).await?;
+        let others = all_of::<Node>(client).await?;
         let mut node = json!({"metadata": {"name": name, "labels": {HOSTNAME: name}}});
         if let Some(copy) = copy {
             node = from_copy(copy, &others)?;
@@ -100,7 +96,7 @@ pub async fn await_kubelets(context: &Context, client: &Client, targets: &[NodeC
         return;
     }
     let reported = async || {
-        let nodes = all(client).await?;
+        let nodes = all_of::<Node>(client).await?;
         let is_target = |node: &&Node| targets.iter().any(|it| it.name == node.name());
         let is_reported = |node: &Node| !nodes::kubelet_version(node).is_empty();
         let all_are = nodes.iter().filter(is_target).all(is_reported);

@@ -94,10 +94,7 @@ async fn through_api(paths: &Paths, found: &mut DiscoveredCluster) -> Result<Vec
             documents[0][key] = json!({"disabled": true});
         }
     }
-    for object in Api::<Node>::all(client.clone())
-        .list_all(&everything())
-        .await?
-    {
+    for object in all_of::<Node>(client).await? {
         let node = node_of(&object);
         let info = object.status().node_info.as_ref();
         let runtime = info.map_or("", |it| &it.container_runtime_version);

@@ -83,7 +83,7 @@ async fn a_live_node_is_not_tainted() {
 }
 
 fn pod(name: &str, more: Value) -> Value {
-    let mut pod = json!({"metadata": {"name": name, "namespace": "d", "uid": name, "ownerReferences": [{"kind": "ReplicaSet"}]}, "spec": {}, "status": {"phase": "Running"}});
+    let mut pod = json!({"metadata": {"name": name, "namespace": "d", "uid": name, "ownerReferences": [{"kind": "ReplicaSet"}]}, "spec": {"terminationGracePeriodSeconds": 30}, "status": {"phase": "Running"}});
     merge(&mut pod, &more);
     pod
 }
