@@ -76,7 +76,11 @@ proptest! {
     #[test]
     fn fuzz_nodes(node in mutated(node())) {
         let Ok(node) = serde_json::from_value::<Verbatim<Node>>(node) else { return Ok(()) };
-        let is_tainted = |patch| nodes::is_tainted(&testing::object(patch));
+        let is_tainted = |patch: Value| {
+            let mut patched = node.json().clone();
+            testing::merge(&mut patched, &patch);
+            nodes::is_tainted(&testing::object(patched))
+        };
         prop_assert!(!node.is_ready());
         prop_assert!(nodes::taint(&node).map_or(nodes::is_tainted(&node), is_tainted));
         prop_assert!(nodes::untaint(&node).is_none_or(|patch| !is_tainted(patch)));

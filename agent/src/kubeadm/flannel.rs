@@ -120,6 +120,11 @@ mod tests {
         )
     }
 
+    /// The API server has the file mode as a decimal number.
+    fn as_stored(yaml: &str) -> Value {
+        quorate_proto::yaml::from_str(&yaml.replace("0644", "420")).unwrap()
+    }
+
     #[test]
     fn a_manifest_gets_the_address_in_its_daemon_set_only() {
         let upstream = daemon_set(
@@ -159,7 +164,7 @@ mod tests {
             (daemon_set(""), true),
             (in_manifest(&daemon_set("")), false),
         ] {
-            let object: Value = quorate_proto::yaml::from_str(&yaml).unwrap();
+            let object = as_stored(&yaml);
             assert_eq!(runs_without_variable(&[testing::object(object)]), expected);
         }
     }
@@ -167,8 +172,7 @@ mod tests {
     #[tokio::test]
     async fn a_release_has_the_variable_until_the_user_chooses() {
         let fake = FakeApi::start().await;
-
-        let mut object: Value = quorate_proto::yaml::from_str(&daemon_set("")).unwrap();
+        let mut object = as_stored(&daemon_set(""));
         let workloads = Vec::from_iter(Workload::from_object(&object));
         for (flag, expected) in [
             ("--ip-masq", json!([variable()])),

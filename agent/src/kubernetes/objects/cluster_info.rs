@@ -118,8 +118,10 @@ users: null
         let six = server_patch(&object, "https://[fd00::50]:6443")
             .unwrap()
             .unwrap();
+        let mut patched = json!(object);
+        testing::merge(&mut patched, &six);
         assert_eq!(
-            endpoint(&testing::object(six)),
+            endpoint(&testing::object(patched)),
             Some(("fd00::50".to_owned(), 6443))
         );
         let patch = server_patch(&object, "https://lb:6443").unwrap().unwrap();
