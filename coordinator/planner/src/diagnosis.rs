@@ -24,7 +24,7 @@ pub struct Diagnosis {
     pub health: Health,
     /// Every check, including those that pass. Failures come first, and causes before their consequences.
     pub checks: Vec<Finding>,
-    pub notices: Vec<Finding>,
+    notices: Vec<Finding>,
     is_expected_to_work: bool,
 }
 

@@ -66,7 +66,7 @@ async fn check_cluster(
         checked.trial.push(skipped);
     }
     let desired = desired::desired_state(record);
-    let diagnosis = Gathered::of(shared, record, &desired)?.diagnose(&checked)?;
+    let diagnosis = Gathered::of(shared, record, &desired)?.diagnose(&checked);
     let checks = diagnosis.checks.iter();
     Ok(checks.map(|it| it.to_line(&record.name)).collect())
 }

@@ -1,5 +1,6 @@
-//! Gathers the evidence for the planner's diagnosis of a cluster.
+//! Gathers the evidence for the planner's diagnosis of a cluster. Only [`Gathered::of`] reads the store, the agents and the clock.
 
+use super::backups::Known;
 use super::volumes::{lines::Volumes, problems};
 use super::{endpoint, entrances, restore_points};
 use crate::agents::AgentStates;
@@ -18,6 +19,7 @@ use quorate_proto::check::passed;
 use quorate_proto::v1::*;
 use quorate_spec::{apt, defaults};
 use quorate_state::ClusterRecord;
+use std::collections::BTreeMap;
 
 /// How long a notice says that a node has fenced itself.
 const FENCED_MS: u64 = 24 * 3_600_000;
@@ -26,7 +28,6 @@ const MAX_OF_VOLUMES: usize = 100;
 
 /// One look at a cluster.
 pub struct Gathered<'a> {
-    pub shared: &'a Shared,
     pub record: &'a ClusterRecord,
     pub desired: &'a DesiredState,
     pub now: Time,
@@ -36,6 +37,10 @@ pub struct Gathered<'a> {
     pub around: Surroundings,
     pub balancers: Vec<LoadBalancerStatus>,
     pub backups: Option<BackupStatus>,
+    restore_points: Known,
+    snapshot_failures: BTreeMap<String, Problem>,
+    store_notices: Vec<String>,
+    joins: Vec<Problem>,
 }
 
 /// The diagnosis from the reports, and from the failures that probes have left.
@@ -45,12 +50,12 @@ pub fn current(
     desired: &DesiredState,
 ) -> Result<Diagnosis, Problem> {
     let checked = shared.checked.get(&record.id).unwrap_or_default();
-    Gathered::of(shared, record, desired)?.diagnose(&checked)
+    Ok(Gathered::of(shared, record, desired)?.diagnose(&checked))
 }
 
 impl<'a> Gathered<'a> {
     pub fn of(
-        shared: &'a Shared,
+        shared: &Shared,
         record: &'a ClusterRecord,
         desired: &'a DesiredState,
     ) -> Result<Self, Problem> {
@@ -61,12 +66,16 @@ impl<'a> Gathered<'a> {
         let operation = record.operation.as_ref().map(|id| shared.operation(id));
         let operation = operation.transpose()?.flatten();
         facts.failures = operation.map(|it| it.failures).unwrap_or_default().into();
+        let known = Known::of(shared, record);
         Ok(Gathered {
             round: round::next(&facts, desired, now),
             around: availability::surroundings(shared, &record.spec, desired, &agents),
             balancers: balancers::statuses(record, &facts, &agents, now),
-            backups: restore_points::status(shared, record, facts.volumes.claims()),
-            shared,
+            backups: restore_points::status(&known, record, facts.volumes.claims()),
+            restore_points: known,
+            snapshot_failures: (shared.snapshot_failures.get(&record.name)).unwrap_or_default(),
+            store_notices: shared.store.notices(),
+            joins: joins::describe(shared, record, desired, &facts)?,
             record,
             desired,
             now,
@@ -75,19 +84,16 @@ impl<'a> Gathered<'a> {
         })
     }
 
-    pub fn inputs(&self) -> Inputs<'_> {
-        Inputs::new(&self.facts, self.desired, self.now)
-    }
-
-    pub fn diagnose(&self, checked: &Checked) -> Result<Diagnosis, Problem> {
+    pub fn diagnose(&self, checked: &Checked) -> Diagnosis {
         let (record, agents) = (self.record, &self.agents);
         let connected = agents.iter().filter(|(_, agent)| agent.connected);
         let reports = connected.filter_map(|(name, it)| Some((name, it.report.as_deref()?)));
-        let of_cluster = self.verdicts().into_iter().chain(self.notices()?);
+        let cx = Inputs::new(&self.facts, self.desired, self.now);
+        let of_cluster = self.verdicts(cx).into_iter().chain(self.notices());
         let mut verdicts = components::lines(record, agents, self.now);
         verdicts.extend(of_cluster.map(|it| CheckLine::new(Category::Cluster, &record.name, it)));
-        Ok(diagnose(&Evidence {
-            cx: self.inputs(),
+        diagnose(&Evidence {
+            cx,
             round: &self.round,
             cluster: &record.name,
             ignored: &record.spec.cluster.ignore_preflight_errors,
@@ -103,7 +109,7 @@ impl<'a> Gathered<'a> {
             https: entrances::https(record),
             verdicts,
             checked,
-        }))
+        })
     }
 
     fn stage(&self) -> Option<Health> {
@@ -114,14 +120,14 @@ impl<'a> Gathered<'a> {
         of_operation.or(is_forming.then_some(Health::Forming))
     }
 
-    /// Asks the modules that own the volumes, the backups, the cluster file and the store.
-    fn verdicts(&self) -> Vec<Finding> {
-        let (shared, record, now) = (self.shared, self.record, self.now);
+    /// Applies the rules that need the cluster file or its record, which the planner does not know.
+    fn verdicts(&self, cx: Inputs<'_>) -> Vec<Finding> {
+        let (record, agents, now) = (self.record, &self.agents, self.now);
         let spec = &record.spec;
         let named = |name: CheckName| {
             move |(severity, problem)| Finding::new(name, severity, Some(problem))
         };
-        let volumes = problems::all(&Volumes::new(shared, record, self.inputs(), &self.agents));
+        let volumes = problems::all(&Volumes::new(&self.restore_points, record, cx, agents));
         let volumes = volumes.into_iter().take(MAX_OF_VOLUMES);
         let mut all = Vec::from_iter(volumes.map(problems::finding));
         all.extend(versions::support_ended(spec, now).map(|problem| {
@@ -131,24 +137,24 @@ impl<'a> Gathered<'a> {
             })
         }));
         all.extend(defaults::finding(spec));
-        let overdue = snapshots::overdue(shared, record);
+        let overdue = snapshots::overdue(record, agents, &self.snapshot_failures, now.0);
         all.push(overdue.map_or(passed(CheckName::Snapshots), named(CheckName::Snapshots)));
         all.extend((self.backups.iter()).map(|it| restore_points::finding(record, it, now.0)));
         all.extend(apt::key_expiry(spec.apt.as_ref(), now.0 / 1_000).map(named(CheckName::AptKey)));
-        all.extend(shared.store.notices().into_iter().map(|notice| {
+        all.extend(self.store_notices.iter().map(|notice| {
             let problem = Problem::new(Code::StoreNotice, notice).at("the coordinator's state");
             problem.warning(CheckName::Store)
         }));
         all
     }
 
-    fn notices(&self) -> Result<Vec<Finding>, Problem> {
+    fn notices(&self) -> Vec<Finding> {
         let (record, agents, now) = (self.record, &self.agents, self.now);
         let mut all = components::addons(record, agents, now);
         for addon in &mut all {
             addon.name = format!("{}-{}", CheckName::AddonHealth, addon.name);
         }
-        for problem in joins::describe(self.shared, record, self.desired, &self.facts)? {
+        for problem in self.joins.iter().cloned() {
             let name = CheckName::JoinRequest.of(&problem.r#where);
             all.push(problem.warning(name));
         }
@@ -163,6 +169,6 @@ impl<'a> Gathered<'a> {
                 all.push(problem.at(node).warning(CheckName::Fenced.of(node)));
             }
         }
-        Ok(all)
+        all
     }
 }

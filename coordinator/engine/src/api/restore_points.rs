@@ -2,7 +2,6 @@
 
 use super::Engine;
 use super::backups::Known;
-use crate::shared::Shared;
 use quorate_planner::history::age::lacks_a_claim;
 use quorate_planner::model::{Claim, Time};
 use quorate_proto::v1::{
@@ -42,10 +41,9 @@ impl Engine {
     }
 }
 
-pub fn status(shared: &Shared, record: &ClusterRecord, claims: &[Claim]) -> Option<BackupStatus> {
+pub fn status(known: &Known, record: &ClusterRecord, claims: &[Claim]) -> Option<BackupStatus> {
     let settings = record.spec.backups.as_ref()?;
     let location = settings.location.to_string();
-    let known = Known::of(shared, record);
     let report = &known.report;
     let observer = known.observer();
     let newest = known.newest().filter(|point| point.archive.is_some());

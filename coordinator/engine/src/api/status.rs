@@ -143,12 +143,12 @@ fn assess(
     desired: &DesiredState,
 ) -> Result<(ClusterStatus, Diagnosis), Problem> {
     let seen = Gathered::of(shared, record, desired)?;
-    let diagnosis = seen.diagnose(&shared.checked.get(&record.id).unwrap_or_default())?;
-    Ok((describe(&seen, &diagnosis), diagnosis))
+    let diagnosis = seen.diagnose(&shared.checked.get(&record.id).unwrap_or_default());
+    Ok((describe(shared, &seen, &diagnosis), diagnosis))
 }
 
-fn describe(seen: &Gathered<'_>, diagnosis: &Diagnosis) -> ClusterStatus {
-    let (shared, record, desired) = (seen.shared, seen.record, seen.desired);
+fn describe(shared: &Shared, seen: &Gathered<'_>, diagnosis: &Diagnosis) -> ClusterStatus {
+    let (record, desired) = (seen.record, seen.desired);
     let (facts, agents, now) = (&seen.facts, &seen.agents, seen.now);
     let shutdown = record.active.shutdown();
     let mut survives = availability::live(facts, desired, &seen.around);

@@ -9,6 +9,7 @@ mod transfers;
 pub use crate::operations::volumes::copy::{CopyPlan, CopyRequest};
 
 use super::Engine;
+use super::backups::Known;
 use crate::observe::Observation;
 use crate::observe::claims::{self, Claims};
 use crate::operations::volumes::copy;
@@ -59,12 +60,9 @@ impl Engine {
     }
 
     fn lines(&self, record: &ClusterRecord, claims: &Claims) -> Vec<VolumeLine> {
-        problems::lines_with_problems(&Volumes::new(
-            &self.shared,
-            record,
-            claims.inputs(),
-            &claims.agents,
-        ))
+        let known = Known::of(&self.shared, record);
+        let volumes = Volumes::new(&known, record, claims.inputs(), &claims.agents);
+        problems::lines_with_problems(&volumes)
     }
 
     /// Which of these namespaces' claims would get a local copy now.

@@ -223,17 +223,22 @@ fn line(record: &ClusterRecord, node: &str, info: SnapshotInfo, connected: bool)
     }
 }
 
-/// For `quorate check`: the problem and its severity if scheduled snapshots are overdue or have only one copy.
-pub fn overdue(shared: &Shared, record: &ClusterRecord) -> Option<(Severity, Problem)> {
+/// The problem and its severity if scheduled snapshots are overdue or have only one copy. `failures` says why the last one failed, by node.
+pub fn overdue(
+    record: &ClusterRecord,
+    agents: &BTreeMap<String, AgentState>,
+    failures: &BTreeMap<String, Problem>,
+    now: u64,
+) -> Option<(Severity, Problem)> {
     let every_ms = u64::from(record.spec.snapshots.every_seconds?) * 1_000;
-    let members = members(shared, record);
+    let members = members_among(agents, record);
     let newest = members.iter().filter_map(|member| member.newest_ms).max();
     // A cluster's ID contains its creation time.
     let made = ulid::Ulid::from_string(&record.id.to_ascii_uppercase()).map(|id| id.timestamp_ms());
     let since = newest.or(made.ok())?;
-    let now = shared.now_ms();
     let age = now.saturating_sub(since);
-    let failed = failures(shared, &record.name, &members);
+    let why = |it: &MemberView| Some(format!("{}: {}", it.node, failures.get(&it.node)?.what));
+    let failed = Vec::from_iter(members.iter().filter_map(why));
     if age <= 2 * every_ms {
         return single(&members, &failed, 2 * every_ms, now);
     }
@@ -254,13 +259,6 @@ pub fn overdue(shared: &Shared, record: &ClusterRecord) -> Option<(Severity, Pro
             record.name
         ));
     Some((Severity::Warning, problem))
-}
-
-/// Why the last snapshot failed on each of `members`, as "node: cause".
-fn failures(shared: &Shared, cluster: &str, members: &[MemberView]) -> Vec<String> {
-    let failures = shared.snapshot_failures.get(cluster).unwrap_or_default();
-    let why = |it: &MemberView| Some(format!("{}: {}", it.node, failures.get(&it.node)?.what));
-    members.iter().filter_map(why).collect()
 }
 
 /// Reports a snapshot with only one copy, which is lost with its machine. In a single-member cluster that is expected, so it is reported

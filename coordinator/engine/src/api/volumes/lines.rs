@@ -3,7 +3,6 @@
 use crate::agents::AgentStates;
 use crate::api::backups::Known;
 use crate::observe::{claims, volumes};
-use crate::shared::Shared;
 use quorate_planner::backups::{self, Mount};
 use quorate_planner::health::volumes::{Data, data};
 use quorate_planner::model::{
@@ -18,7 +17,7 @@ use quorate_state::ClusterRecord;
 pub struct Volumes<'a> {
     pub record: &'a ClusterRecord,
     pub cx: Inputs<'a>,
-    pub backups: Known,
+    pub backups: &'a Known,
     /// `None` if the pods are unknown.
     pub mounts: Option<Vec<Mount>>,
     agents: &'a AgentStates,
@@ -27,7 +26,7 @@ pub struct Volumes<'a> {
 
 impl<'a> Volumes<'a> {
     pub fn new(
-        shared: &Shared,
+        backups: &'a Known,
         record: &'a ClusterRecord,
         cx: Inputs<'a>,
         agents: &'a AgentStates,
@@ -36,7 +35,7 @@ impl<'a> Volumes<'a> {
         Volumes {
             record,
             cx,
-            backups: Known::of(shared, record),
+            backups,
             mounts: users.map(claims::mounts),
             agents,
             users: users.unwrap_or_default(),

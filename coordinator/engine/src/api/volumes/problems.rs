@@ -147,7 +147,7 @@ fn without_backups(volumes: &Volumes<'_>) -> Option<Problem> {
 
 fn of_backups(volumes: &Volumes<'_>, claim: &Claim) -> Option<Problem> {
     let spec = &volumes.record.spec;
-    let known = &volumes.backups;
+    let known = volumes.backups;
     let name = &claim.name;
     if spec.backups.is_none() || volumes.record.is_rehearsal() {
         return None;
