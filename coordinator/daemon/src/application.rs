@@ -54,8 +54,6 @@ pub struct Application {
     uploading: Mutex<()>,
     /// The forms that were last shown, with their deployment. They are cached because the status is polled, and making a form unpacks its chart.
     forms: std::sync::Mutex<(Deployment, Vec<ApplicationForm>)>,
-    /// Why the link did not answer when it was last tried.
-    link_problem: std::sync::Mutex<Option<Problem>>,
 }
 
 impl Application {
@@ -75,7 +73,6 @@ impl Application {
             staged: state_dir.join("installer.staged"),
             uploading: Mutex::default(),
             forms: Default::default(),
-            link_problem: Default::default(),
         })
     }
 }

@@ -24,7 +24,7 @@ use quorate_proto::mask::Secrets;
 use quorate_proto::sync::lock;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{
-    Code, CoordinatorMessage, Delivery, Order, OrderDone, Problem, coordinator_message,
+    CheckLine, Code, CoordinatorMessage, Delivery, Order, OrderDone, Problem, coordinator_message,
 };
 use quorate_state::artifacts::ArtifactChoice;
 use quorate_state::backups::SiteReport;
@@ -82,6 +82,8 @@ pub struct Shared {
     pub cache: ClusterCache,
     /// The failed checks, by the cluster's ID.
     pub checked: PerCluster<Checked>,
+    /// Why the link of the vendor's application did not answer when it was last tried.
+    pub link_failure: Mutex<Option<CheckLine>>,
     pub timers: PerCluster<Timers>,
     /// The last answer to a storage check.
     pub storage: PerCluster<StorageCheck>,
@@ -148,6 +150,7 @@ impl Shared {
             node_placements: Mutex::default(),
             cache: ClusterCache::default(),
             checked: PerCluster::default(),
+            link_failure: Mutex::default(),
             timers: PerCluster::default(),
             storage: PerCluster::default(),
             snapshot_failures: PerCluster::default(),

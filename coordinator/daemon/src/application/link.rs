@@ -3,7 +3,7 @@
 use super::Application;
 use quorate_planner::model::Time;
 use quorate_proto::sync::lock;
-use quorate_proto::v1::{Code, Problem};
+use quorate_proto::v1::Problem;
 use std::time::Duration;
 
 /// How long a change waits for the link once the pods are ready. It is not put back after that, because a firewall may be the cause.
@@ -20,7 +20,7 @@ impl Application {
         loop {
             tokio::time::sleep(PAUSE_AFTER_FAILURE).await;
             waited += PAUSE_AFTER_FAILURE;
-            let has_failed = lock(&self.link_problem).is_some();
+            let has_failed = self.link_problem().is_some();
             if waited >= if has_failed { retry } else { PAUSE } {
                 waited = Duration::ZERO;
                 retry = match self.try_link().await {
@@ -37,21 +37,17 @@ impl Application {
         self.try_link().await || self.engine.shared.now().since(since) >= AWAITED_MS
     }
 
-    /// Whether it is known to answer. A failure stands until a later try has a result.
+    /// Whether it is known to answer.
     async fn try_link(&self) -> bool {
-        let problem = self.link_failure().await;
-        let is_untried = problem.as_ref().is_some_and(|it| it.code == Code::Untried);
-        let mut known = lock(&self.link_problem);
-        if !is_untried || known.is_none() {
-            *known = problem;
+        match self.load().ok().and_then(|it| it.cluster.zip(it.installed)) {
+            Some((cluster, it)) => Box::pin(self.engine.try_link(&cluster, &it.release.link)).await,
+            None => *lock(&self.engine.shared.link_failure) = None,
         }
-        known.is_none()
+        self.link_problem().is_none()
     }
 
-    async fn link_failure(&self) -> Option<Problem> {
-        let state = self.load().ok()?;
-        let cluster = state.cluster?;
-        let link = state.installed?.release.link;
-        Box::pin(self.engine.try_link(&cluster, &link)).await
+    pub(super) fn link_problem(&self) -> Option<Problem> {
+        let failure = lock(&self.engine.shared.link_failure);
+        failure.as_ref()?.problem().cloned()
     }
 }

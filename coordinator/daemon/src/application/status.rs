@@ -41,9 +41,7 @@ impl Application {
         let own = self.own_status(&state);
         let health = health(&state, &own.addons);
         let (control_planes, free) = self.machines(&state);
-        let link_problem = lock(&self.link_problem)
-            .clone()
-            .filter(|_| installed.is_some());
+        let link_problem = self.link_problem().filter(|_| installed.is_some());
         let has_problem = link_problem.is_some() || !own.volume_problems.is_empty();
         let health = match health == ApplicationState::Ready && has_problem {
             true => ApplicationState::Degraded,

@@ -15,9 +15,9 @@ use std::sync::Arc;
 use tokio::task::JoinSet;
 
 impl Engine {
-    /// Why the link of a vendor's application does not answer, or cannot be tried.
-    pub async fn try_link(&self, record: &ClusterRecord, link: &str) -> Option<Problem> {
-        entrances::try_link(&self.shared, record, link).await
+    /// Tries the link of a vendor's application. A failure is kept in `Shared::link_failure`, and becomes a finding.
+    pub async fn try_link(&self, record: &ClusterRecord, link: &str) {
+        entrances::try_link(&self.shared, record, link).await;
     }
 }
 

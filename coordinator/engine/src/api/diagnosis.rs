@@ -16,6 +16,7 @@ use quorate_planner::model::{DesiredState, Facts, Formation, Inputs, Time};
 use quorate_planner::round::{self, Round};
 use quorate_planner::safety::availability::layout::{self, Host, Surroundings};
 use quorate_proto::check::passed;
+use quorate_proto::sync::lock;
 use quorate_proto::v1::*;
 use quorate_spec::{apt, defaults};
 use quorate_state::ClusterRecord;
@@ -41,6 +42,7 @@ pub struct Gathered<'a> {
     snapshot_failures: BTreeMap<String, Problem>,
     store_notices: Vec<String>,
     joins: Vec<Problem>,
+    link_failure: Option<CheckLine>,
 }
 
 /// The diagnosis from the reports, and from the failures that probes have left.
@@ -74,6 +76,7 @@ impl<'a> Gathered<'a> {
             backups: restore_points::status(&known, record, facts.volumes.claims()),
             restore_points: known,
             snapshot_failures: (shared.snapshot_failures.get(&record.name)).unwrap_or_default(),
+            link_failure: lock(&shared.link_failure).clone(),
             store_notices: shared.store.notices(),
             joins: joins::describe(shared, record, desired, &facts)?,
             record,
@@ -92,6 +95,7 @@ impl<'a> Gathered<'a> {
         let of_cluster = self.verdicts(cx).into_iter().chain(self.notices());
         let mut verdicts = components::lines(record, agents, self.now);
         verdicts.extend(of_cluster.map(|it| CheckLine::new(Category::Cluster, &record.name, it)));
+        verdicts.extend((self.link_failure.clone()).filter(|it| it.node == record.name));
         diagnose(&Evidence {
             cx,
             round: &self.round,

@@ -15,6 +15,7 @@ use crate::observe::pace;
 use crate::shared::Shared;
 use list::{Entrance, Target};
 use quorate_planner::model::Publishing;
+use quorate_proto::sync::lock;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::*;
 use quorate_state::{ClusterRecord, load_balancer, services};
@@ -28,12 +29,19 @@ use verdict::{Inside, Seen};
 const SECONDS: u32 = 20;
 const NODE_PORTS_TRIED: usize = 3;
 
-pub async fn try_link(shared: &Arc<Shared>, record: &ClusterRecord, link: &str) -> Option<Problem> {
-    let visitor = Visitor::new(shared, record);
-    let entrances = list::of_link(record, link)?;
-    let mut findings = visitor.judge(vec![entrances], None).await;
-    let failure = findings.pop().filter(|it| it.severity() != Severity::Ok);
-    failure?.problem
+pub async fn try_link(shared: &Arc<Shared>, record: &ClusterRecord, link: &str) {
+    let entrances = Vec::from_iter(list::of_link(record, link));
+    let mut findings = Visitor::new(shared, record).judge(entrances, None).await;
+    remember_link(shared, findings.pop().map(|it| line(record, it)));
+}
+
+/// A failure stands until a later try has a result.
+fn remember_link(shared: &Shared, tried: Option<CheckLine>) {
+    let is_untried = tried.iter().any(|it| it.has_code(&[Code::Untried]));
+    let mut known = lock(&shared.link_failure);
+    if !is_untried || known.is_none() {
+        *known = tried.filter(|it| it.severity() != Severity::Ok);
+    }
 }
 
 pub async fn check(shared: &Arc<Shared>, record: &ClusterRecord) -> Vec<CheckLine> {
@@ -42,20 +50,25 @@ pub async fn check(shared: &Arc<Shared>, record: &ClusterRecord) -> Vec<CheckLin
     let link = services::application_link(&shared.store, &record.name);
     let mut entrances = list::of_cluster(record, survey.as_ref());
     entrances.extend(link.and_then(|link| list::of_link(record, &link)));
+    let is_tried = entrances.iter().any(|it| matches!(it.target, Target::Link));
     let mut findings = visitor.judge(entrances, survey).await;
+    let is_link = |it: &&Finding| is_tried && it.subject(CheckName::Entrance) == Some(list::LINK);
+    if let Some(link) = findings.iter().find(is_link) {
+        remember_link(shared, Some(line(record, link.clone())));
+    }
     findings.extend(visitor.resolve_hostname().await);
     findings.extend(verdict::of_missing_redirect(record));
     findings.extend(verdict::of_trusted_pods(record));
-    let line = |mut finding: Finding| {
-        let ignored = &record.spec.cluster.ignore_preflight_errors;
-        let is_ignored =
-            is_listed(ignored, &finding.name) || is_listed(ignored, CheckName::Entrance);
-        if finding.severity() != Severity::Ok && is_ignored {
-            finding.set_severity(Severity::Ignored);
-        }
-        CheckLine::new(Category::Cluster, &record.name, finding)
-    };
-    findings.into_iter().map(line).collect()
+    findings.into_iter().map(|it| line(record, it)).collect()
+}
+
+fn line(record: &ClusterRecord, mut finding: Finding) -> CheckLine {
+    let ignored = &record.spec.cluster.ignore_preflight_errors;
+    let is_ignored = is_listed(ignored, &finding.name) || is_listed(ignored, CheckName::Entrance);
+    if finding.severity() != Severity::Ok && is_ignored {
+        finding.set_severity(Severity::Ignored);
+    }
+    CheckLine::new(Category::Cluster, &record.name, finding)
 }
 
 struct Visitor<'a> {

@@ -6,6 +6,8 @@ use quorate_proto::entrances::TRAEFIK_SERVICE;
 use quorate_proto::v1::{EntranceSurvey, IngressHost, Visit, VisitKind};
 use quorate_state::{ClusterRecord, desired};
 
+pub const LINK: &str = "link";
+
 pub struct Entrance {
     /// The subject of its finding.
     pub name: String,
@@ -98,7 +100,7 @@ pub fn of_link(record: &ClusterRecord, template: &str) -> Option<Entrance> {
     let is_restricted =
         service_at(record, port).is_some_and(|it| !it.route.source_ranges.is_empty());
     Some(Entrance {
-        name: "link".to_owned(),
+        name: LINK.to_owned(),
         visit: Visit {
             // The source ranges may shut the nodes out.
             kind: if is_restricted {
