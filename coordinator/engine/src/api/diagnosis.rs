@@ -68,6 +68,7 @@ impl<'a> Gathered<'a> {
         let operation = record.operation.as_ref().map(|id| shared.operation(id));
         let operation = operation.transpose()?.flatten();
         facts.failures = operation.map(|it| it.failures).unwrap_or_default().into();
+        let link_failure = lock(&shared.link_failure).clone();
         let known = Known::of(shared, record);
         Ok(Gathered {
             round: round::next(&facts, desired, now),
@@ -76,7 +77,7 @@ impl<'a> Gathered<'a> {
             backups: restore_points::status(&known, record, facts.volumes.claims()),
             restore_points: known,
             snapshot_failures: (shared.snapshot_failures.get(&record.name)).unwrap_or_default(),
-            link_failure: lock(&shared.link_failure).clone(),
+            link_failure,
             store_notices: shared.store.notices(),
             joins: joins::describe(shared, record, desired, &facts)?,
             record,
@@ -134,12 +135,12 @@ impl<'a> Gathered<'a> {
         let volumes = problems::all(&Volumes::new(&self.restore_points, record, cx, agents));
         let volumes = volumes.into_iter().take(MAX_OF_VOLUMES);
         let mut all = Vec::from_iter(volumes.map(problems::finding));
-        all.extend(versions::support_ended(spec, now).map(|problem| {
-            named(CheckName::ReleaseSupport)(match spec.ignores(CheckName::ReleaseSupport) {
-                true => (Severity::Ignored, problem),
-                false => (Severity::Warning, problem),
-            })
-        }));
+        let severity = match spec.ignores(CheckName::ReleaseSupport) {
+            true => Severity::Ignored,
+            false => Severity::Warning,
+        };
+        let ended = versions::support_ended(spec, now).map(|problem| (severity, problem));
+        all.extend(ended.map(named(CheckName::ReleaseSupport)));
         all.extend(defaults::finding(spec));
         let overdue = snapshots::overdue(record, agents, &self.snapshot_failures, now.0);
         all.push(overdue.map_or(passed(CheckName::Snapshots), named(CheckName::Snapshots)));

@@ -96,7 +96,7 @@ impl Engine {
         let Some(cached) = shared.cached_cluster(cluster)? else {
             return Ok(None);
         };
-        let status = cluster_status(shared, &cached.record, &cached.desired)?;
+        let (status, _) = assess(shared, &cached.record, &cached.desired)?;
         Ok(Some(cache.insert(status, revision, shared.now_ms())))
     }
 }
@@ -129,15 +129,7 @@ pub fn coordinator(shared: &Shared) -> StatusResponse {
     }
 }
 
-pub fn cluster_status(
-    shared: &Shared,
-    record: &ClusterRecord,
-    desired: &DesiredState,
-) -> Result<ClusterStatus, Problem> {
-    Ok(assess(shared, record, desired)?.0)
-}
-
-fn assess(
+pub fn assess(
     shared: &Shared,
     record: &ClusterRecord,
     desired: &DesiredState,

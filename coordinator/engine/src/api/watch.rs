@@ -121,7 +121,7 @@ impl Watcher {
             let status = || {
                 let cached = shared.cached_cluster(&cluster)?;
                 cached
-                    .map(|it| status::cluster_status(shared, &it.record, &it.desired))
+                    .map(|it| status::assess(shared, &it.record, &it.desired).map(|both| both.0))
                     .transpose()
             };
             let Some(look) = shared
