@@ -42,6 +42,8 @@ pub struct Gathered<'a> {
     snapshot_failures: BTreeMap<String, Problem>,
     store_notices: Vec<String>,
     joins: Vec<Problem>,
+    /// The system's time, by which a plan also judges the apt key.
+    system_unix: u64,
     link_failure: Option<CheckLine>,
 }
 
@@ -78,6 +80,7 @@ impl<'a> Gathered<'a> {
             restore_points: known,
             snapshot_failures: (shared.snapshot_failures.get(&record.name)).unwrap_or_default(),
             link_failure,
+            system_unix: quorate_system::clock::unix().unsigned_abs(),
             store_notices: shared.store.notices(),
             joins: joins::describe(shared, record, desired, &facts)?,
             record,
@@ -145,7 +148,8 @@ impl<'a> Gathered<'a> {
         let overdue = snapshots::overdue(record, agents, &self.snapshot_failures, now.0);
         all.push(overdue.map_or(passed(CheckName::Snapshots), named(CheckName::Snapshots)));
         all.extend((self.backups.iter()).map(|it| restore_points::finding(record, it, now.0)));
-        all.extend(apt::key_expiry(spec.apt.as_ref(), now.0 / 1_000).map(named(CheckName::AptKey)));
+        let key = apt::key_expiry(spec.apt.as_ref(), self.system_unix);
+        all.extend(key.map(named(CheckName::AptKey)));
         all.extend(self.store_notices.iter().map(|notice| {
             let problem = Problem::new(Code::StoreNotice, notice).at("the coordinator's state");
             problem.warning(CheckName::Store)
