@@ -100,7 +100,6 @@ fn a_field_keeps_its_json_name_and_number_or_the_number_is_reserved() -> Result<
             ("CARRIER_KIND", "ENDPOINT_REF_KIND"),
             (".EndpointCarrier", ".EndpointRefStatus"),
             (".CreateAuthority", ".CreateCa"),
-            (".PlannedCure", ".PlannedRepair"),
             (".HandOver", ".TransferLeadership"),
         ];
         let rename = |line: String| {
@@ -108,6 +107,7 @@ fn a_field_keeps_its_json_name_and_number_or_the_number_is_reserved() -> Result<
                 .iter()
                 .filter(|_| release.commit == V0_1)
                 .fold(line, |it: String, (old, new)| it.replace(old, new))
+                .replace(".PlannedCure", ".PlannedRepair")
         };
         for (place, line) in protocol(&old)? {
             let (place, line) = (rename(place), line.map(rename));

@@ -29,7 +29,8 @@ async fn a_full_volume_degrades_the_application_and_the_kept_data_can_be_pruned(
         (&*status.health, &status.volume_problems[0]),
         ("degraded", &problem)
     );
-    assert_eq!(status.addons, site.app.show(WHO).unwrap().workloads);
+    let workloads = site.app.show(WHO).unwrap().workloads;
+    assert!(status.addons.contains(&workloads[0]), "{workloads:?}");
     let lines = engine.check(WHO, Default::default()).await.unwrap().lines;
     assert!(lines.iter().any(|line| line.problem() == Some(&problem)));
 

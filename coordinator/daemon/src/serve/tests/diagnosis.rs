@@ -5,7 +5,7 @@ use super::metrics;
 use crate::testing::*;
 use quorate_proto::v1::*;
 use quorate_state::ClusterRecord;
-use quorate_store::{Key, Transaction};
+use quorate_store::Key;
 use std::collections::BTreeSet;
 use std::io::Read;
 
@@ -16,15 +16,9 @@ const FILE: &str =
 async fn with_lost_node() -> TestEnv {
     let env = TestEnv::new().await;
     env.node("n1").await;
-    env.apply(FILE).await;
-    env.daemon.parts.engine.stop();
-    let key = Key::cluster("a");
-    let mut record: ClusterRecord = env.store().read(&key).unwrap().unwrap();
-    (record.bootstrap_node, record.operation) = (Some("n1".into()), None);
-    env.store()
-        .commit(Transaction::new().put(key, &record))
-        .await
-        .unwrap();
+    let mut record = ClusterRecord::new("id".into(), quorate_spec::resolve::valid(FILE));
+    record.bootstrap_node = Some("n1".into());
+    env.store().put(Key::cluster("a"), &record).await.unwrap();
     env
 }
 
