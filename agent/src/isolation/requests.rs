@@ -2,7 +2,7 @@
 
 use super::pods::{Listing, must_not_run_twice};
 use crate::kubernetes::calls::conflict;
-use crate::kubernetes::objects::nodes;
+use crate::kubernetes::objects::{nodes, pods};
 use crate::kubernetes::prelude::*;
 use crate::net::http::Target;
 use jiff::Timestamp;
@@ -65,8 +65,7 @@ pub async fn renew(kubelet: &Target, others: &[Endpoint], node: &str) -> Result<
 pub async fn reclaim(client: &Client, node: &str) -> Result<(Vec<Pod>, bool), Problem> {
     let written = annotate(client, node, RECLAIMED, Some(Timestamp::now())).await?;
     let is_tainted = written.is_some_and(|it| nodes::is_tainted(&it));
-    let pods = Api::all(client.clone()).list_all(&on_node(node)).await?;
-    Ok((pods, is_tainted))
+    Ok((pods::of_node(client, node).await?, is_tainted))
 }
 
 /// Sets or removes an annotation, and returns the Node if it exists. It writes to the status, as the kubelet does, because a webhook for Nodes may be

@@ -133,8 +133,7 @@ impl<K: Resource + Clone + DeserializeOwned + Debug> ApiExt<K> for Api<K> {
     where
         K: Serialize,
     {
-        let created = self.create(&PostParams::default(), object).await;
-        unless(&[CONFLICT], created).map_err(at(self.resource_url()))
+        self.create_from(&serde_json::json!(object)).await
     }
 
     async fn create_from(&self, object: &Value) -> Result<Option<K>, Problem> {

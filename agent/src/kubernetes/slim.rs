@@ -25,7 +25,7 @@ pub struct Slim<K, Spec = IgnoredAny, Status = IgnoredAny> {
 }
 
 /// The managed fields are skipped, because they take about ten times the memory of the other metadata.
-pub fn without_managed_fields<'de, D: Deserializer<'de>>(from: D) -> Result<ObjectMeta, D::Error> {
+fn without_managed_fields<'de, D: Deserializer<'de>>(from: D) -> Result<ObjectMeta, D::Error> {
     #[derive(Deserialize)]
     struct Metadata {
         #[serde(default, rename = "managedFields")]

@@ -27,7 +27,7 @@ pub fn update() -> Case {
             is_control_plane(env);
             let metadata = json!({"namespace": "shop", "name": "web", "uid": "1"});
             env.api.put(
-                "/api/v1/namespaces/shop/services/web/status",
+                "/api/v1/namespaces/shop/services/web",
                 json!({"metadata": metadata, "spec": {"type": "LoadBalancer"}}),
             );
         },
