@@ -2,16 +2,18 @@
 
 mod application;
 
-use super::network::Network;
+use super::World;
+use super::network::{Network, VERSION};
 use super::site::{SITES, Site};
-use super::{World, upgrade};
 use application::OnlyHelm;
 use quorate_daemon::application::Application;
 use quorate_engine::Engine;
 use quorate_engine::agents::AgentEvent;
+use quorate_engine::shared::machines::Machines;
 use quorate_engine::shared::{Choose, Decide, Shared};
+use quorate_planner::coordinators::{CoordinatorFacts, CoordinatorStep};
 use quorate_proto::sync::lock;
-use quorate_proto::v1::ArtifactRef;
+use quorate_proto::v1::{ArtifactRef, Code, Problem};
 use quorate_setup::backup::discard_work_in_progress;
 use quorate_state::ArtifactChoice;
 use quorate_state::desired::ArtifactNeeds;
@@ -175,7 +177,7 @@ impl Coordinator {
             }),
             artifacts,
             epoch,
-            upgrade::VERSION,
+            VERSION,
             Arc::new(move || clock.now_ms()),
         )
         .with_ids(Arc::new(move || {
@@ -194,7 +196,7 @@ impl Coordinator {
             Ok(engine) => {
                 if world.lock().is_upgraded {
                     // The engine operates them until its process ends.
-                    std::mem::forget(engine.operate(Arc::new(upgrade::Alone)));
+                    std::mem::forget(engine.operate(Arc::new(Alone)));
                 }
                 self.set(Some(engine));
                 site.run.send_modify(|number| *number += 1);
@@ -268,5 +270,22 @@ impl Coordinator {
         self.world.lock().checks.expect_shutdown(false);
         self.site().may_decide.send_replace(true);
         Ok(())
+    }
+}
+
+/// The machines of a single coordinator. Their loop runs the controller of agents.
+struct Alone;
+
+#[tonic::async_trait]
+impl Machines for Alone {
+    fn observe(&self) -> Result<CoordinatorFacts, Problem> {
+        Ok(CoordinatorFacts::default())
+    }
+
+    async fn execute(&self, step: &CoordinatorStep) -> Result<(), Problem> {
+        Err(Problem::new(
+            Code::Internal,
+            format!("{step:?} of a single coordinator"),
+        ))
     }
 }

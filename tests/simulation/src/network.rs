@@ -1,12 +1,12 @@
 //! The network between agents and coordinators. A link delays messages, duplicates them, is cut or is reset. Messages keep their order
 //! within a session, but not across sessions.
 
+use super::World;
 use super::checks::Membership;
 use super::host::node_id;
-use super::{World, upgrade};
 use quorate_access::sessions::Share;
 use quorate_engine::agents::{AgentEvent, AgentState, Agents};
-use quorate_proto::limits::{AGENT_PACKAGE, HEARTBEAT_SECONDS};
+use quorate_proto::limits::{AGENT_PACKAGE, HEARTBEAT_SECONDS, PROTOCOL};
 use quorate_proto::v1::agent_message::Message as Theirs;
 use quorate_proto::v1::coordinator_message::Message as Ours;
 use quorate_proto::v1::order::Action;
@@ -16,6 +16,17 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
+
+/// The version of the coordinator.
+pub const VERSION: &str = "2.0.0";
+
+/// The version and the protocol that an agent announces.
+fn hello(is_outdated: bool) -> (String, u32) {
+    match is_outdated {
+        true => ("1.0.0".to_owned(), PROTOCOL - 1),
+        false => (VERSION.to_owned(), PROTOCOL),
+    }
+}
 
 /// The number of messages that may wait for one agent, as in the real coordinator.
 const OUTBOX: usize = 64;
@@ -321,7 +332,7 @@ impl Agents for Network {
         let machine = machine.filter(|it| !it.is_revoked(self.at))?;
         let sessions = state.sessions[self.at].of(self.epoch, self.world.sites[self.at].epoch());
         let view = sessions.and_then(|it| it.views.get(name));
-        let (version, protocol) = upgrade::hello(view.is_some_and(|it| it.is_outdated));
+        let (version, protocol) = hello(view.is_some_and(|it| it.is_outdated));
         let known = AgentState {
             node_id: node_id(machine),
             name: name.to_owned(),

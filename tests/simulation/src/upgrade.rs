@@ -2,40 +2,12 @@
 //! while.
 
 use super::coordinator::Coordinators;
+use super::network::VERSION;
 use super::{POLL, World, agent};
-use quorate_engine::shared::machines::Machines;
-use quorate_planner::coordinators::{CoordinatorFacts, CoordinatorStep};
-use quorate_proto::limits::{AGENT_PACKAGE, PROTOCOL};
-use quorate_proto::v1::{ArtifactKind, ArtifactRef, Code, Problem};
+use quorate_proto::limits::AGENT_PACKAGE;
+use quorate_proto::v1::{ArtifactKind, ArtifactRef};
 use quorate_store::Key;
 use std::sync::Arc;
-
-pub const VERSION: &str = "2.0.0";
-
-/// The version and the protocol that an agent announces.
-pub fn hello(is_outdated: bool) -> (String, u32) {
-    match is_outdated {
-        true => ("1.0.0".to_owned(), PROTOCOL - 1),
-        false => (VERSION.to_owned(), PROTOCOL),
-    }
-}
-
-/// The machines of a single coordinator. Their loop runs the controller of agents.
-pub struct Alone;
-
-#[tonic::async_trait]
-impl Machines for Alone {
-    fn observe(&self) -> Result<CoordinatorFacts, Problem> {
-        Ok(CoordinatorFacts::default())
-    }
-
-    async fn execute(&self, step: &CoordinatorStep) -> Result<(), Problem> {
-        Err(Problem::new(
-            Code::Internal,
-            format!("{step:?} of a single coordinator"),
-        ))
-    }
-}
 
 /// Begins in the scenario's second operation, and returns when every agent is upgraded.
 pub async fn run(world: Arc<World>, coordinators: Arc<Coordinators>) {
@@ -85,14 +57,4 @@ async fn add_package(coordinators: &Coordinators) -> bool {
     // A write does not end if the coordinator crashes meanwhile.
     let written = tokio::time::timeout(POLL, store.put(key, &package)).await;
     written.is_ok_and(|it| it.is_ok())
-}
-
-/// The package's script restarts the agent, while the order goes on in its unit.
-pub fn install(world: &Arc<World>, name: &str) {
-    world.trace(&format!("the agent of {name} is upgraded"));
-    world.machine(name, |machine| {
-        machine.is_outdated = false;
-        machine.kill_agent();
-    });
-    agent::start(world, name);
 }

@@ -7,7 +7,7 @@ use crate::checks::{RunningChange, decided_ms, is_overdue, membership_subject};
 use crate::host::Machine;
 use crate::site::Site;
 use crate::storage::Answer;
-use crate::{State, World, upgrade};
+use crate::{State, World};
 use quorate_agent::etcd::standalone::data::Decision;
 use quorate_agent::etcd::standalone::{data, environment};
 use quorate_model::keys::KeyEffect;
@@ -143,7 +143,7 @@ impl Worker {
         }
         if quorate_proto::frozen::is_installation(order) {
             self.work(1_000, 5_000).await?;
-            upgrade::install(&self.world, &self.name);
+            finish_upgrade(&self.world, &self.name);
             return self.work(100, 1_000).await;
         }
         if let Action::Measure(_) = action {
@@ -412,4 +412,14 @@ async fn check_storage(worker: &Worker, order: &CheckStorage) -> Result<(), Abor
             Err(Problem::new(Code::StorageUnhealthy, "data would be on too few machines").into())
         }
     }
+}
+
+/// The package's script restarts the agent, while the order goes on in its unit.
+fn finish_upgrade(world: &Arc<World>, name: &str) {
+    world.trace(&format!("the agent of {name} is upgraded"));
+    world.machine(name, |machine| {
+        machine.is_outdated = false;
+        machine.kill_agent();
+    });
+    super::start(world, name);
 }
