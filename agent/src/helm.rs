@@ -5,7 +5,7 @@
 //!
 //! The steps reach the cluster and Helm only through the traits of [`cluster`], so that the simulation can run them on its model. `live`
 //! implements those with the API server, Helm's `secrets` and the `commands` of the `program`. These apply the `crds` first, and
-//! `supervise` the hooks.
+//! `supervise` the hooks. `rendered` parses what Helm has made of a chart.
 
 mod archive;
 pub mod cluster;
@@ -20,6 +20,7 @@ mod overrides;
 mod program;
 mod reinstall;
 mod release;
+mod rendered;
 pub mod revisions;
 pub mod secrets;
 mod supervise;

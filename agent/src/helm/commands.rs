@@ -4,7 +4,7 @@ use super::cluster::{Command, Helm, Hooks, Rollback, Wanted};
 use super::overrides::Override;
 use super::program::{self, Program};
 use super::revisions::{Content, Labels};
-use super::{archive, crds, supervise};
+use super::{archive, crds, rendered, supervise};
 use crate::deployed::objects;
 use crate::host::tool::Output;
 use jiff::Timestamp;
@@ -31,7 +31,8 @@ impl Helm for Commands<'_> {
         let Some(chart) = crds::chart_of_definitions(&archive::decode(self.wanted.chart)?)? else {
             return Ok(());
         };
-        let definitions = crds::render(self.client, &self.program, &chart).await?;
+        let definitions =
+            crds::render(self.wanted.context, self.client, &self.program, &chart).await?;
         let owner = crds::Owner {
             release: self.wanted.revisions.release,
             installed,
@@ -43,8 +44,11 @@ impl Helm for Commands<'_> {
         let flags = ["--dry-run=server", "--output=json"].map(str::to_owned);
         let output = self.run(command, flags.into(), NO_REVISION).await?;
         let unreadable = |_| Problem::new(Code::ManifestsRefused, "helm has printed no release");
-        let rendered = serde_json::from_str(&output.stdout).map_err(unreadable)?;
-        Content::of(rendered, self.wanted.revisions.namespace)
+        let printed = serde_json::from_str(&output.stdout).map_err(unreadable)?;
+        let Wanted {
+            context, revisions, ..
+        } = self.wanted;
+        rendered::content(&context.paths, printed, revisions.namespace).await
     }
 
     async fn deploy(
@@ -153,7 +157,8 @@ pub async fn next_objects(
             .args(installed.iter().flat_map(program::api_version_flags));
         let output = template.run().await?;
         if output.success() {
-            return objects::read_in(&output.stdout, wanted.revisions.namespace).map(Some);
+            let manifest = rendered::readable(&wanted.context.paths, &output.stdout).await?;
+            return objects::read_in(&manifest, wanted.revisions.namespace).map(Some);
         }
     }
     Ok(None)

@@ -3,6 +3,7 @@
 //! A definition only ever gains versions and fields, because the API server drops from stored objects what their definition lacks.
 
 use super::program::Program;
+use super::rendered;
 use super::revisions::MAX_UNPACKED_BYTES;
 use crate::context::Context;
 use crate::deployed::{POLL, objects};
@@ -84,6 +85,7 @@ fn strip(archive: &[u8], depth: usize, has_definitions: &mut bool) -> io::Result
 
 /// The objects in the `crds` directories of the chart and of its enabled subcharts.
 pub async fn render(
+    context: &Context,
     client: &Client,
     program: &Program,
     chart_of_definitions: &[u8],
@@ -92,7 +94,8 @@ pub async fn render(
     let helm = program
         .template(client, &["--include-crds", &chart])
         .await?;
-    objects::read_rendered(&helm.ok().await?.stdout)
+    let output = helm.ok().await?;
+    objects::read_rendered(&rendered::readable(&context.paths, &output.stdout).await?)
 }
 
 /// Returns once the API server uses the definitions.

@@ -54,7 +54,15 @@ impl Cluster for LiveCluster<'_> {
 
     async fn definitions(&self, wanted: &Wanted<'_>) -> Result<Vec<Value>, Problem> {
         match crds::chart_of_definitions(&archive::decode(wanted.chart)?)? {
-            Some(chart) => crds::render(&self.client, &Program::fetch(wanted).await?, &chart).await,
+            Some(chart) => {
+                crds::render(
+                    self.context,
+                    &self.client,
+                    &Program::fetch(wanted).await?,
+                    &chart,
+                )
+                .await
+            }
             None => Ok(Vec::new()),
         }
     }
@@ -64,7 +72,7 @@ impl Cluster for LiveCluster<'_> {
     }
 
     async fn content(&self, of: Revisions<'_>, number: u64) -> Result<Content, Problem> {
-        let content = secrets::content(&self.client, of, number).await?;
+        let content = secrets::content(&self.context.paths, &self.client, of, number).await?;
         content.ok_or_else(|| of.deleted(number))
     }
 

@@ -30,20 +30,24 @@ impl Override {
     }
 }
 
-/// Rewrites only the documents that change.
+/// Rewrites only the documents that change. One that cannot be parsed is an error only if it may be the object of an override.
 pub fn apply(manifest: &str, namespace: &str, overrides: &[Override]) -> Result<String, Problem> {
     let rewrite = |objects: Vec<Value>| {
         let [mut object] = <[Value; 1]>::try_from(objects).ok()?;
         let names = objects::names(&objects::in_namespace(object.clone(), namespace));
         let change = overrides.iter().find(|one| names.contains(&one.object))?;
         *object.pointer_mut(&change.pointer)? = change.value.clone();
-        // Helm would take a manifest that starts with a brace for JSON.
-        Some(format!("\n# Adjusted by quorate\n{object}"))
+        Some(objects::as_json(&object))
     };
     let mut documents = Vec::new();
+    let mut unapplied = overrides.len();
     for document in manifest.split(objects::SEPARATOR) {
-        let rewritten = rewrite(objects::read_rendered(document)?);
+        let rewritten = rewrite(objects::read(document));
+        unapplied = unapplied.saturating_sub(rewritten.is_some().into());
         documents.push(rewritten.unwrap_or_else(|| document.to_owned()));
+    }
+    if unapplied > 0 {
+        objects::read_rendered(manifest)?;
     }
     Ok(documents.join(objects::SEPARATOR))
 }

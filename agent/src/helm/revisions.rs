@@ -3,7 +3,6 @@
 //! Each revision that quorate creates has two labels. The digest of the chart and values shows that a release is up to date. The
 //! revision's own number shows that quorate created it, because Helm copies labels to the revisions of other commands too.
 
-use crate::deployed::objects;
 use jiff::Timestamp;
 use quorate_proto::v1::{Code, Problem};
 use serde::{Deserialize, Deserializer};
@@ -77,15 +76,15 @@ pub fn own_labels(digest: &str, number: u64) -> Labels {
 #[derive(Deserialize)]
 pub struct Rendered {
     #[serde(default)]
-    manifest: String,
-    hooks: Option<Vec<RenderedHook>>,
-    info: Info,
+    pub manifest: String,
+    pub hooks: Option<Vec<RenderedHook>>,
+    pub info: Info,
 }
 
 #[derive(Deserialize)]
-struct Info {
+pub struct Info {
     #[serde(default, deserialize_with = "time_unless_empty")]
-    first_deployed: Option<Timestamp>,
+    pub first_deployed: Option<Timestamp>,
 }
 
 /// Helm 3 writes a time that is not set as an empty string.
@@ -96,20 +95,20 @@ fn time_unless_empty<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Timest
 }
 
 #[derive(Deserialize)]
-struct RenderedHook {
-    manifest: String,
+pub struct RenderedHook {
+    pub manifest: String,
     #[serde(default)]
-    last_run: LastRun,
+    pub last_run: LastRun,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct LastRun {
-    phase: HookPhase,
+pub struct LastRun {
+    pub phase: HookPhase,
 }
 
 #[derive(Clone, Copy, Default, Deserialize)]
-enum HookPhase {
+pub enum HookPhase {
     #[default]
     #[serde(rename = "")]
     NotRun,
@@ -129,25 +128,6 @@ pub struct Content {
     pub unfinished_hook: Option<Value>,
     /// When the release was installed.
     pub first_deployed: Option<Timestamp>,
-}
-
-impl Content {
-    pub fn of(rendered: Rendered, namespace: &str) -> Result<Self, Problem> {
-        let mut content = Content {
-            objects: objects::read_in(&rendered.manifest, namespace)?,
-            manifest: rendered.manifest,
-            first_deployed: rendered.info.first_deployed,
-            ..Content::default()
-        };
-        for hook in rendered.hooks.into_iter().flatten() {
-            let objects = objects::read_in(&hook.manifest, namespace)?;
-            if matches!(hook.last_run.phase, HookPhase::Running | HookPhase::Failed) {
-                content.unfinished_hook = objects.first().cloned();
-            }
-            content.hooks.extend(objects);
-        }
-        Ok(content)
-    }
 }
 
 /// Names a release, whose revisions are stored in its namespace.

@@ -1,8 +1,10 @@
 //! Reads and edits the Secrets in which Helm 3 and 4 store the revisions of a release.
 
+use super::rendered;
 use super::revisions::{Content, Edit, MAX_UNPACKED_BYTES, Revision, Revisions};
 use crate::kubernetes::calls::conflict;
 use crate::kubernetes::prelude::*;
+use crate::paths::Paths;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use flate2::Compression;
@@ -35,12 +37,17 @@ pub async fn history(client: &Client, of: Revisions<'_>) -> Result<Vec<Revision>
 
 /// `None` if the revision does not exist.
 pub async fn content(
+    paths: &Paths,
     client: &Client,
     of: Revisions<'_>,
     number: u64,
 ) -> Result<Option<Content>, Problem> {
-    let rendered = Record::new(client, of, number).read().await?;
-    rendered.map(|it| Content::of(it, of.namespace)).transpose()
+    match Record::new(client, of, number).read().await? {
+        Some(stored) => rendered::content(paths, stored, of.namespace)
+            .await
+            .map(Some),
+        None => Ok(None),
+    }
 }
 
 pub async fn edit(
@@ -182,10 +189,9 @@ mod tests {
             (json!({}), None),
             (json!({"info": {"first_deployed": "yesterday"}}), None),
             (json!({"info": {}, "hooks": [{}]}), None),
-            (json!({"info": {}, "manifest": "a: ["}), None),
         ] {
             put(&api, "1", "deployed", &release);
-            let read = content(&api.kube(), APP, 1).await;
+            let read = content(&api.paths, &api.kube(), APP, 1).await;
             let count = read.ok().map(|it| it.unwrap().objects.len());
             assert_eq!(count, expected, "{release}");
         }

@@ -44,7 +44,7 @@ pub async fn run(
     };
     let mut failed_hook = None;
     if !output.success() {
-        let content = secrets::content(client, wanted.revisions, number).await?;
+        let content = secrets::content(&context.paths, client, wanted.revisions, number).await?;
         let hook = content.and_then(|content| content.unfinished_hook);
         if let Some(job) = hook.as_ref().and_then(Job::from_object) {
             // Helm also gives up if it loses the API server. The next attempt then waits for the hook.
@@ -123,7 +123,7 @@ struct Stored {
 
 /// `None` until Helm has stored the revision, and while it cannot be read. The step after Helm reports that.
 async fn stored(client: &Client, wanted: &Wanted<'_>, number: u64) -> Option<Stored> {
-    let content = secrets::content(client, wanted.revisions, number)
+    let content = secrets::content(&wanted.context.paths, client, wanted.revisions, number)
         .await
         .ok()??;
     Some(Stored {

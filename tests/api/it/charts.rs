@@ -78,3 +78,19 @@ fn what_holds_data_outlives_its_removal_from_the_chart_only_with_keep_data() -> 
     }
     Ok(())
 }
+
+#[test]
+fn an_object_whose_yaml_only_go_accepts_is_installed_and_kept() -> Result<()> {
+    let cluster = Cluster::without_controllers()?;
+    let secret = "apiVersion: v1\nkind: Secret\nmetadata: {name: odd}\nstringData:\n  text: \"one\"#comment\n";
+    for helm in EACH_HELM {
+        let release = Release::new(&cluster, helm)?;
+        release.apply(&Chart::of(&[]).with_file("templates/odd.yaml", secret))?;
+
+        let mut without = Chart::of(&[]);
+        without.addon.keep_data = true;
+        release.apply(&without)?;
+        assert!(release.objects(SECRETS).has("odd")?);
+    }
+    Ok(())
+}
