@@ -15,6 +15,7 @@ use ways_back::WaysBack;
 
 /// The pods of a Deployment serve or crash this long after it has changed.
 const PODS_START_MS: u64 = 4_000;
+pub const COPY_OF_FAILED_VERSION: &str = "the data is copied while a failed version stays";
 
 pub struct Application {
     pub helm: Helm,
@@ -71,6 +72,12 @@ impl Default for Application {
 impl Application {
     pub fn count(&mut self, what: &'static str) {
         *self.reached.entry(what).or_default() += 1;
+    }
+
+    pub fn note_copy(&mut self) {
+        if self.records.iter().any(|record| record.attempt.is_some()) {
+            self.count(COPY_OF_FAILED_VERSION);
+        }
     }
 
     /// What the pods of the Deployment do. `None` while it is missing or they start.

@@ -61,13 +61,8 @@ impl Coordinators {
         Coordinators::with(world, &setup)
     }
 
-    pub fn with_application(
-        world: &Arc<World>,
-        decide: Option<&Decide>,
-        state_directory: &Path,
-    ) -> Arc<Self> {
+    pub fn with_application(world: &Arc<World>, state_directory: &Path) -> Arc<Self> {
         let setup = Setup {
-            decide: decide.cloned(),
             state_directory: Some(state_directory.to_owned()),
             ..Setup::default()
         };

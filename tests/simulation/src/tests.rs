@@ -51,11 +51,6 @@ fn rare_schedules_keep_the_invariants() {
             Some(Kind::Volumes),
             "a switch is cancelled as its hold ends",
         ),
-        (
-            125,
-            Some(Kind::Application),
-            "the data is copied while a failed version stays",
-        ),
     ] {
         let options = Options {
             kind,

@@ -146,6 +146,9 @@ impl Worker {
             finish_upgrade(&self.world, &self.name);
             return self.work(100, 1_000).await;
         }
+        if let Action::CopyVolumes(_) = action {
+            self.world.lock().application.note_copy();
+        }
         if let Action::Measure(_) = action {
             self.measure(order).await?;
         }

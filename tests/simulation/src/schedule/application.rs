@@ -43,8 +43,7 @@ pub async fn run(seed: u64, folder: &Path, options: &Options) -> std::io::Result
     tokio::spawn(kubelets::run(Arc::clone(&world)));
     // An upload needs more free space than a container's memory file system has.
     let state_directory = tempfile::tempdir()?;
-    let coordinators =
-        Coordinators::with_application(&world, options.decide.as_ref(), state_directory.path());
+    let coordinators = Coordinators::with_application(&world, state_directory.path());
     coordinators.start();
     let mut customer = Customer {
         world: Arc::clone(&world),

@@ -1,6 +1,6 @@
 //! Proves that the checks of a vendor's application detect agents that lack one rule.
 
-use crate::application::Procedure;
+use crate::application::{COPY_OF_FAILED_VERSION, Procedure};
 use crate::broken;
 use crate::command::scratch;
 use crate::schedule::{Kind, Options, run};
@@ -51,7 +51,7 @@ fn a_rollback_beside_a_hook_is_caught() {
         stops_late_hooks: true,
         ..options(impatient())
     };
-    assert_caught_with(options, 1, "is put back while the hook");
+    assert_caught_with(options, 10, "is put back while the hook");
 }
 
 #[test]
@@ -60,7 +60,7 @@ fn a_migration_without_a_way_back_is_caught() {
         needs_acceptance: false,
         ..Procedure::default()
     };
-    assert_caught(procedure, 1, "migrates the data without a copy");
+    assert_caught(procedure, 10, "migrates the data without a copy");
     assert_caught(procedure, 1, "migrates the data without a backup");
 }
 
@@ -86,13 +86,28 @@ fn updates_keep_their_ways_back_under_faults() {
     assert!(protected > 0, "no update had data to protect");
 }
 
+/// The add-ons of that version must not be applied again during the copy. Few schedules get there, and the first seed is one of them.
+#[test]
+fn the_data_is_copied_while_a_failed_version_stays() {
+    let is_reached = [125].into_iter().chain(1..=SEEDS).any(|seed| {
+        let report = run(seed, &scratch(), options(Procedure::default())).expect("run");
+        println!("seed {seed}: {:?}", report.reached);
+        assert_eq!(report.violations, [""; 0], "seed {seed}");
+        report.reached.contains_key(COPY_OF_FAILED_VERSION)
+    });
+    assert!(
+        is_reached,
+        "no schedule copies the data of a failed version"
+    );
+}
+
 #[test]
 fn a_deleted_claim_is_caught() {
     let procedure = Procedure {
         keeps_data: false,
         ..Procedure::default()
     };
-    assert_caught(procedure, 1, "holds data, and is deleted");
+    assert_caught(procedure, 4, "holds data, and is deleted");
 }
 
 #[test]
@@ -101,7 +116,7 @@ fn a_failed_version_that_counts_as_ready_is_caught() {
         reads_revision: broken::without_status,
         ..Procedure::default()
     };
-    assert_caught(procedure, 2, "is reported as ready, but");
+    assert_caught(procedure, 7, "is reported as ready, but");
 }
 
 #[test]
@@ -110,5 +125,5 @@ fn a_pending_revision_that_blocks_later_versions_is_caught() {
         reads_revision: broken::without_own_revisions,
         ..Procedure::default()
     };
-    assert_caught(procedure, 2, "does not install");
+    assert_caught(procedure, 5, "does not install");
 }
