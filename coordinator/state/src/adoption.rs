@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
 /// The entry in `ignorePreflightErrors` that gives up the settings that could not be read.
-pub const UNREAD_CHECK: CheckName = CheckName::UnreadSettings;
+const UNREAD_CHECK: CheckName = CheckName::UnreadSettings;
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -62,7 +62,7 @@ impl AdoptionRecord {
     }
 }
 
-pub fn gives_up_unread(spec: &Spec) -> bool {
+fn gives_up_unread(spec: &Spec) -> bool {
     is_listed(&spec.cluster.ignore_preflight_errors, UNREAD_CHECK)
 }
 

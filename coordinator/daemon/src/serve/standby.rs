@@ -125,3 +125,28 @@ async fn forget(store: &Store, missing: &[ArtifactRef]) -> Result<(), Problem> {
     }
     Ok(())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_setup::coordinators::record::Stage;
+    use serde_json::json;
+
+    #[tokio::test]
+    async fn a_member_may_lead_unless_the_store_is_above_its_version() {
+        let member = json!({"node": "n1", "node_id": "1", "ip": "192.0.2.1", "addresses": [], "stage": Stage::Running});
+        let record = json!({"members": [member], "departed": [], "prefix": ""});
+        let local = json!({"node": "n1", "node_id": "1", "ip": "192.0.2.1", "endpoints": [], "prefix": "", "removed": false});
+        let local: Local = serde_json::from_value(local).unwrap();
+        let store = Store::in_memory();
+        store.put(Key::meta("coordinators"), &record).await.unwrap();
+        for (number, expected) in [
+            (migrations::VERSION, true),
+            (migrations::VERSION + 1, false),
+        ] {
+            let version = json!({"number": number, "release": "9.0.0"});
+            store.put(Key::meta("version"), &version).await.unwrap();
+            assert_eq!(may_lead(&store, &local).unwrap(), expected);
+        }
+    }
+}
