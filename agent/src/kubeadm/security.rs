@@ -5,10 +5,11 @@ use crate::context::Context;
 use crate::host::tool::Tool;
 use crate::host::{files, service};
 use crate::paths::Paths;
+use quorate_proto::kubeadm::documents::{Kind, parse};
 use quorate_proto::kubeadm::security::{
     self, AUDIT_POLICY, ENCRYPTION_CONFIG, EXEMPT_NAMESPACE, PodSecurity,
 };
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{ClusterConfig, Hardening, Problem};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
@@ -77,15 +78,35 @@ fn audit_policy() -> Value {
     })
 }
 
+/// An order of 0.5.0 lacks the field. It may still be in the store or the journal, or come from a leader that has yet to be upgraded.
+fn hardening(cluster: &ClusterConfig) -> Result<Hardening, Problem> {
+    let last = cluster.kubeadm_documents.last();
+    let generated = last.filter(|text| text.starts_with("# Generated from security: "));
+    let (None, Some(text)) = (&cluster.hardening, generated) else {
+        return Ok(cluster.hardening.clone().unwrap_or_default());
+    };
+    let mut settings = Vec::new();
+    for (kind, document) in parse(std::slice::from_ref(text))? {
+        for (field, value) in document.as_object().into_iter().flatten() {
+            if kind == Kind::Kubelet && !["apiVersion", "kind"].contains(&field.as_str()) {
+                settings.push(field.clone());
+            }
+            let arguments = value["extraArgs"].as_array().into_iter().flatten();
+            settings.extend(arguments.filter_map(|it| Some(format!("--{}", it["name"].as_str()?))));
+        }
+    }
+    let cis = text.contains(r#""profile":"cis""#);
+    Ok(Hardening { cis, settings })
+}
+
 /// The flags and the kubelet's fields that the section sets. An edit of one of them on a node wins.
 pub fn settings(context: &Context) -> Result<BTreeSet<String>, Problem> {
-    let hardening = context.cluster()?.hardening.iter();
-    Ok(hardening.flat_map(|it| it.settings.clone()).collect())
+    Ok(BTreeSet::from_iter(hardening(context.cluster()?)?.settings))
 }
 
 /// Sets the modes and owners that the CIS profile asks for. Packages and kubeadm reset them, so every update ends with this.
 pub async fn harden(context: &Context) -> Result<(), Problem> {
-    if !context.cluster()?.hardening.iter().any(|it| it.cis) {
+    if !hardening(context.cluster()?)?.cis {
         return Ok(());
     }
     let paths = &context.paths;
@@ -132,4 +153,27 @@ pub async fn harden(context: &Context) -> Result<(), Problem> {
         .ok()
         .await?;
     files::set_mode(&data, 0o700)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_order_of_0_5_0_is_hardened_as_its_documents_say() {
+        let text = r#"# Generated from security: {"auditLog":false,"profile":"cis"}
+{"apiServer":{"extraArgs":[{"name":"profiling","value":"false"}]},"apiVersion":"kubeadm.k8s.io/v1beta4","kind":"ClusterConfiguration"}
+---
+{"apiVersion":"kubelet.config.k8s.io/v1beta1","kind":"KubeletConfiguration","seccompDefault":true}
+"#;
+        let mut cluster = ClusterConfig {
+            kubeadm_documents: vec![text.to_owned()],
+            ..ClusterConfig::default()
+        };
+        let read = hardening(&cluster).unwrap();
+        assert!(read.cis);
+        assert_eq!(read.settings, ["--profiling", "seccompDefault"]);
+        cluster.hardening = Some(Hardening::default());
+        assert!(!hardening(&cluster).unwrap().cis);
+    }
 }

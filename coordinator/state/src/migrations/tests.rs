@@ -120,14 +120,6 @@ async fn the_typed_fields_render_the_documents_that_were_stored() {
 }
 
 #[tokio::test]
-async fn a_waiting_order_keeps_its_profile() {
-    let cis = SECURITY.replace("\"default\"", "\"cis\"");
-    let order = json!({"order": {"cluster": {"kubeadm_documents": [cis]}}});
-    let order = first_migrated(&[(Key::order("a", "b"), order)]).await;
-    assert_eq!(order["order"]["cluster"]["hardening"]["cis"], true);
-}
-
-#[tokio::test]
 async fn an_artifact_is_an_operators_unless_an_admin_has_added_it_too() {
     for (authors, expected) in [
         (["operator/ann", "operator/bob"], json!("ann")),

@@ -15,7 +15,6 @@ pub fn migrate(records: &mut Copy) -> Result<(), StoreError> {
     })?;
     records.edit(Kind::Cluster, |_, cluster| begin_adoption(cluster, &old))?;
     records.edit(Kind::Cluster, |_, cluster| documents::of_cluster(cluster))?;
-    records.edit(Kind::Order, |_, order| documents::of_order(order))?;
     records.edit(Kind::Node, |_, node| copy_placement(node, &old))?;
     records.edit(Kind::Meta, |name, record| match name {
         "application-change" => application_change::list_the_copy(record),

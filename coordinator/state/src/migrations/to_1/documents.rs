@@ -14,17 +14,6 @@ pub fn of_cluster(cluster: &Value) -> Option<Value> {
     Some(cluster)
 }
 
-/// An order that waits for its agent.
-pub fn of_order(record: &Value) -> Option<Value> {
-    let config = &record["order"]["cluster"];
-    let hardening = read(config)?
-        .hardening()
-        .filter(|_| config["hardening"].is_null())?;
-    let mut record = record.clone();
-    record["order"]["cluster"]["hardening"] = json!(hardening);
-    Some(record)
-}
-
 fn read(config: &Value) -> Option<Documents> {
     let mut own = Vec::<String>::deserialize(config.get("kubeadm_documents")?).ok()?;
     let security = take_last(&mut own, "# Generated from security: ", |section| {
