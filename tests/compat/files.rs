@@ -80,6 +80,18 @@ fn kept(cluster: &Value) -> Value {
     if let Some(Value::Object(in_effect)) = cluster.get_mut("in_effect") {
         in_effect.remove("images");
     }
+    // A maintenance no longer upgrades agents.
+    let batches = cluster.pointer_mut("/maintenance/batches");
+    for batch in batches.and_then(Value::as_array_mut).into_iter().flatten() {
+        for node in batch
+            .as_array_mut()
+            .into_iter()
+            .flatten()
+            .filter_map(Value::as_object_mut)
+        {
+            node.remove("agent_package");
+        }
+    }
     cluster
 }
 

@@ -54,6 +54,13 @@ pub fn resembles(old: &Value, new: &Value, path: &str, changing: &[&str]) -> Res
     }
 }
 
+/// `chosen` told the command line that the coordinator had applied its filters. The manual never had it.
+fn drop_undocumented(output: &mut Value) {
+    if let Value::Object(fields) = output {
+        fields.remove("chosen");
+    }
+}
+
 /// Runs each "NAME EXIT-CODE COMMAND" of the folder's list, and compares its output with NAME.json.
 fn replay(coordinator: &Coordinator, folder: &str, changing: &[&str]) -> Result<()> {
     let folder = coordinator.release.path(folder);
@@ -62,6 +69,7 @@ fn replay(coordinator: &Coordinator, folder: &str, changing: &[&str]) -> Result<
             bail!("cannot parse {line}");
         };
         let mut old = json(&folder.join(format!("{name}.json")))?;
+        drop_undocumented(&mut old);
         // Whether a snapshot or a backup is overdue depends on the date.
         if let Some(Value::Array(lines)) = old.get_mut("lines") {
             lines.retain(|line| {
@@ -239,6 +247,7 @@ fn outputs_of_a_live_cluster_fit_the_messages() -> Result<()> {
             for document in Deserializer::from_slice(&fs::read(file)?).into_iter() {
                 let mut old = document?;
                 undecorate(&mut old);
+                drop_undocumented(&mut old);
                 check(&old).with_context(|| name.clone())?;
             }
         }

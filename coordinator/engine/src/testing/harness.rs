@@ -4,7 +4,7 @@ use crate::agents::{AgentEvent, Agents};
 use crate::api::Engine;
 use crate::shared::{Clock, Decide, Shared};
 use crate::testing::{Node, World};
-use quorate_access::auth::{JoinRecord, JoinState, Placement};
+use quorate_access::auth::{JoinRecord, JoinState, NodeRecord, Placement};
 use quorate_planner::round;
 use quorate_proto::v1::*;
 use quorate_spec::file::Role;
@@ -542,6 +542,12 @@ pub async fn enrolled_for(engine: &Engine, name: &str, cluster: &str, role: Role
         roles: vec![role],
         zone: String::new(),
     };
+    let node = NodeRecord {
+        id: name.into(),
+        name: name.into(),
+        placement: Some(placement.clone()),
+        ..NodeRecord::default()
+    };
     let join = JoinRecord {
         node_id: name.into(),
         placement,
@@ -551,6 +557,7 @@ pub async fn enrolled_for(engine: &Engine, name: &str, cluster: &str, role: Role
     };
     let records = Transaction::new()
         .put(Key::node_name(name), name)
+        .put(Key::node(name), &node)
         .put(Key::join(name), &join);
     engine.shared.commit(records).await.expect("stored");
 }

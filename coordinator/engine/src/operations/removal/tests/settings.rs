@@ -122,6 +122,8 @@ async fn documents_that_an_earlier_release_stored_only_warn() {
     assert_eq!(plan_file(&engine, file()).await.refusals.len(), 1);
 
     let mut record = cluster_record(&engine);
+    record.spec.documents.own = vec![OLD.to_owned()];
+    record.spec.documents.security = None;
     record.spec.cluster.kubeadm_documents = vec![OLD.to_owned()];
     record
         .spec
