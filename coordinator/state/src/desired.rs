@@ -296,14 +296,6 @@ pub fn needs(spec: &Spec, node: &SpecNode, platform: Platform) -> ArtifactNeeds 
     }
 }
 
-pub fn needs_package(platform: Platform, package: String) -> ArtifactNeeds {
-    ArtifactNeeds {
-        platform,
-        packages: vec![package],
-        ..ArtifactNeeds::default()
-    }
-}
-
 /// What a control plane needs to install charts.
 pub fn needs_helm(platform: Platform) -> ArtifactNeeds {
     ArtifactNeeds {

@@ -113,7 +113,7 @@ impl State {
         if !node.alive {
             return None;
         }
-        if let Some(config) = &order.node {
+        if let Some(config) = order.node.as_ref().filter(|it| !it.address.is_empty()) {
             node.set_address(&config.address);
         }
         let recorded = node.results.get(&order.id).cloned();
