@@ -197,9 +197,10 @@ fn members_with_agent(fleet: &Fleet, version: &str) -> Result<Vec<&'static str>>
 
 fn all_agents_are_upgraded(machines: &Machines) -> Result<()> {
     let fleet = &machines.fleet;
-    let output = upgrade_agents(fleet, "9.0.0", "true")?;
+    let version = fleet.packages.version()? + "+1";
+    let output = upgrade_agents(fleet, &version, "true")?;
     ensure!(output.success(), "{}", fleet.journals());
-    let upgraded = members_with_agent(fleet, "9.0.0")?;
+    let upgraded = members_with_agent(fleet, &version)?;
     ensure!(upgraded == members(), "some agents were left out");
     for name in upgraded {
         let program =
@@ -212,9 +213,10 @@ fn all_agents_are_upgraded(machines: &Machines) -> Result<()> {
 
 fn a_broken_agent_reaches_one_worker(machines: &Machines) -> Result<()> {
     let fleet = &machines.fleet;
-    let stopped = upgrade_agents(fleet, "9.0.1", "cp /bin/false usr/bin/quorate-agent")?;
+    let version = fleet.packages.version()? + "+2";
+    let stopped = upgrade_agents(fleet, &version, "cp /bin/false usr/bin/quorate-agent")?;
     // The first worker is the one that happened to enroll first.
-    let broken = members_with_agent(fleet, "9.0.1")?;
+    let broken = members_with_agent(fleet, &version)?;
     let is_one_worker = matches!(broken[..], [name] if name.starts_with('w'));
     ensure!(is_one_worker, "the broken package reached {broken:?}");
     let names_it = stopped.stderr.contains(&format!("where: {}", broken[0]));

@@ -34,6 +34,8 @@ pub struct AgentState {
     pub version: String,
     /// The protocol version that the agent announced ([`quorate_proto::limits::PROTOCOL`]).
     pub protocol: u32,
+    /// The IDs of the orders that it was running when its session began.
+    pub running_orders: Arc<[String]>,
 }
 
 /// What the frozen fields of a report say about an agent of any protocol.

@@ -285,6 +285,7 @@ impl Agents for World {
             reported_ms: node.heard_ms,
             report: node.report.clone(),
             foreign_report: None,
+            running_orders: Arc::default(),
             clock_offset_ms: node.clock_offset_ms,
             version: node.version.unwrap_or("test").to_owned(),
             protocol: node.protocol.unwrap_or(PROTOCOL),

@@ -3,7 +3,7 @@
 use crate::support::coordinators::{settled, unpack_new_release, upgrade};
 use crate::support::expect::says_nothing_to_do;
 use crate::support::fleets::{FORM, MEMBERS, SOON, edit, released_packages, sh};
-use crate::support::production::Production;
+use crate::support::production::{LEASE_HOLDERS, Production};
 use anyhow::{Result, ensure};
 use quorate_tests::lab::Host;
 use quorate_tests::{runner::Steps, steps};
@@ -41,6 +41,10 @@ fn having(cluster: &Production, version: &str) -> Result<usize> {
 
 /// Like the release's other machines, it is not hardened.
 fn a_worker_joins(cluster: &mut Production) -> Result<()> {
+    cluster.may_restart(
+        &LEASE_HOLDERS,
+        "the worker's installation may starve them in the lab",
+    );
     let fleet = &mut cluster.fleet;
     let w1 = fleet.lab.host("w1")?;
     fleet.enroll_all(std::slice::from_ref(&w1))?;

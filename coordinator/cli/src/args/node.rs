@@ -95,7 +95,7 @@ pub enum NodeCommand {
     Drain(DrainArgs),
     /// Make nodes schedulable again
     Uncordon(UncordonArgs),
-    /// Upgrade agents to the newest quorate-agent package among the artifacts
+    /// Upgrade agents to the newest quorate-agent package of the coordinator's release
     ///
     /// One worker goes first. The others follow in batches, each with at most one control
     /// plane. The upgrade stops at the first agent that does not come back. Pods

@@ -3,6 +3,7 @@
 use super::limits::{Limiter, Permit};
 use quorate_access::auth::Auth;
 use quorate_pki::{Identity, Role, inspect_der};
+use quorate_proto::frozen;
 use quorate_proto::v1::{Code, Problem};
 use quorate_system::clock;
 use std::net::{IpAddr, SocketAddr};
@@ -20,13 +21,15 @@ pub struct Peer {
     pub caller: Option<Arc<Caller>>,
 }
 
-/// Attaches the peer to the calls of a client inside this process.
+/// Attaches the peer and this version to the calls of a client inside this process.
 impl tonic::service::Interceptor for Peer {
     fn call(
         &mut self,
         mut request: tonic::Request<()>,
     ) -> Result<tonic::Request<()>, tonic::Status> {
         request.extensions_mut().insert(self.clone());
+        let version = tonic::metadata::MetadataValue::from_static(frozen::USER_AGENT);
+        request.metadata_mut().insert("user-agent", version);
         Ok(request)
     }
 }

@@ -46,6 +46,7 @@ fn of_session(view: &NodeView) -> AgentState {
         clock_offset_ms: view.clock_offset_ms,
         version: view.agent_version.clone(),
         protocol: view.protocol,
+        running_orders: Arc::clone(&view.running_orders),
         ..AgentState::default()
     }
 }

@@ -57,6 +57,10 @@ pub fn observe(shared: &Shared, facts: &CoordinatorFacts) -> Result<Vec<OldAgent
             node: agent.name.clone(),
             server_of: server_of(shared, &agent.name)?,
             reports,
+            silent_ms: shared
+                .now_ms()
+                .saturating_sub(agent.last_seen_ms.max(shared.started_ms)),
+            is_busy: is_busy(shared, agent),
             is_asked: wanted.is_some(),
             has_package: version.is_some(),
             is_proven: version.is_some_and(|it| versions.contains(it.as_str())),
@@ -91,6 +95,19 @@ pub fn other_versions<'a>(
     others
         .map(|(name, agent)| (name, describe(agent)))
         .collect()
+}
+
+/// Whether the agent still runs an order from before its session. The coordinator deletes an order when it has the result.
+fn is_busy(shared: &Shared, agent: &AgentState) -> bool {
+    shared.cluster_of(&agent.name).is_some_and(|cluster| {
+        let is_stored = |id: &String| {
+            shared
+                .store
+                .revision_of(&Key::order(&cluster, id))
+                .is_some()
+        };
+        agent.running_orders.iter().any(is_stored)
+    })
 }
 
 /// Whether the agent is upgraded without a request. A newer one never is.

@@ -24,7 +24,7 @@ pub fn watch<'a>(
 ) -> Option<(&'a NodeName, StorageWatch)> {
     let can = |name: &&NodeName| {
         let known = facts.node(name);
-        known.connected && !known.api_ready.is(&false)
+        known.connected && !known.is_other_version && !known.api_ready.is(&false)
     };
     let node = desired
         .control_planes()
@@ -172,7 +172,29 @@ pub fn fragile_workloads(view: Option<&StorageView>, desired: &DesiredState) -> 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::tests::three_control_planes;
+    use quorate_planner::model::NodeFacts;
     use quorate_proto::v1::CephDaemon;
+    use quorate_state::ClusterRecord;
+    use quorate_state::desired::desired_state;
+
+    #[test]
+    fn a_control_plane_of_another_version_is_not_asked() {
+        let spec = quorate_spec::resolve::valid(&three_control_planes());
+        let record = ClusterRecord::new("c".into(), spec);
+        let desired = desired_state(&record);
+        let mut facts = Facts::default();
+        for node in desired.control_planes() {
+            let known = NodeFacts {
+                connected: true,
+                is_other_version: node.name.0 == "n1",
+                ..NodeFacts::default()
+            };
+            facts.nodes.insert(node.name.clone(), known);
+        }
+        let (asked, _) = watch(&record.spec, &facts, &desired).unwrap();
+        assert_eq!(asked.0, "n2");
+    }
 
     #[test]
     fn monitors_that_share_a_node_are_lost_together() {

@@ -1,4 +1,5 @@
-//! `quorate node upgrade-agent`. It asks the controller of agents for the newest package, and so runs beside the cluster's operation.
+//! `quorate node upgrade-agent`. It asks the controller of agents for the newest package of the leader's release, and so runs
+//! beside the cluster's operation.
 
 use super::admission::{self, Admission};
 use super::refusals::{ensure_none, not_a_node};
@@ -66,11 +67,14 @@ fn evaluate(
     }
     let artifacts = stored_artifacts(shared)?;
     let packages = artifacts.iter().filter(|it| it.package == AGENT_PACKAGE);
-    let newest = packages
-        .map(|it| &it.version)
-        .max_by(|a, b| compare_versions(a, b));
+    let (own, others): (Vec<&str>, Vec<&str>) =
+        packages.map(|it| it.version.as_str()).partition(|version| {
+            version.split(['-', '+', '~']).next() == Some(shared.version.as_str())
+        });
+    let later = others.into_iter().find(|it| is_older(&shared.version, it));
+    let newest = own.into_iter().max_by(|a, b| compare_versions(a, b));
     let mut release = Release {
-        version: newest.cloned().unwrap_or_default(),
+        version: newest.unwrap_or(&shared.version).to_owned(),
         ..Release::default()
     };
     let wanted = [format!("{AGENT_PACKAGE}={}", release.version)];
@@ -89,26 +93,21 @@ fn evaluate(
             continue;
         };
         let debs = closure(&wanted, &artifacts, installed.architecture).debs;
-        if debs.is_empty() {
-            return Err(lacks_package(&release.version, installed.architecture));
-        }
         if is_older(installed.version, &release.version) {
+            if debs.is_empty() {
+                return Err(lacks_package(&release.version, installed.architecture));
+            }
             release.agents.push(name.clone());
             release.digests.extend(debs.into_iter().map(|it| it.digest));
         }
     }
     release.digests.sort();
     release.digests.dedup();
-    let upstream = release
-        .version
-        .split(['-', '+', '~'])
-        .next()
-        .unwrap_or_default();
-    if !release.agents.is_empty() && upstream != shared.version {
-        plan.warnings.push(format!(
-            "the coordinator has version {}, and gives no orders to an agent of another protocol; quorate coordinator upgrade upgrades both",
-            shared.version
-        ));
+    if let Some(later) = later.filter(|_| release.agents.is_empty()) {
+        let what = format!("{AGENT_PACKAGE} {later} is of a later release than the coordinator");
+        return Err(Problem::new(Code::RefusedCoordinators, what)
+            .because("an agent of another version gets no orders, and is never downgraded")
+            .next("upgrade both: quorate coordinator upgrade ./quorate-*.deb"));
     }
     plan.nodes.clone_from(&release.agents);
     plan.stages = stages(shared, &release, batch_size(request))?;
@@ -126,11 +125,7 @@ pub fn cluster_of(shared: &Shared, request: &MaintenanceRequest) -> Result<Strin
 }
 
 fn lacks_package(version: &str, architecture: &str) -> Problem {
-    let package = format!("{AGENT_PACKAGE} {version}");
-    let what = format!(
-        "the artifacts have no package {} for {architecture}",
-        package.trim_end()
-    );
+    let what = format!("the artifacts have no {AGENT_PACKAGE} {version} for {architecture}");
     Problem::new(Code::RefusedMissingPackage, what)
         .next(format!("quorate artifacts add {AGENT_PACKAGE}_*.deb"))
 }

@@ -90,12 +90,18 @@ async fn a_newer_agent_is_not_downgraded() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_requested_upgrade_stops_at_the_agent_that_does_not_come_back() {
+async fn a_requested_upgrade_keeps_the_leaders_release_and_stops_at_the_agent_that_does_not_come_back()
+ {
     let (world, store, engine) = three_members().await;
     let _operating = engine.operate(Arc::new(Alone));
     add_package(&store, NEWER.0).await;
-    let installations = recipients(&world, "install").len();
     let request = maintenance_of(MaintenanceAction::UpgradeAgent, &["n1", "n2", "n3"]);
+    let of_later_release = engine
+        .maintain_nodes("operator/olga", request.clone())
+        .await;
+    assert_code(of_later_release, "refused-coordinators");
+    add_package(&store, "test+1").await;
+    let installations = recipients(&world, "install").len();
     let plan = accepted(engine.plan_maintenance("operator/olga", request.clone())).await;
     assert_eq!(
         planned_for(&plan.stages, "upgrade-agent"),

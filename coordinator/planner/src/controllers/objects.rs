@@ -17,13 +17,17 @@ pub fn steps(cx: Inputs<'_>) -> Vec<Step> {
         return steps;
     };
     // Wait for every connected control plane's markers. Otherwise a completed step could be repeated.
-    let mut servers = desired.control_planes();
-    if servers.any(|node| facts.node(&node.name).is_unreported()) {
-        return steps;
-    }
+    let servers = desired.control_planes().map(|node| facts.node(&node.name));
+    let unreported = Vec::from_iter(servers.filter(|known| known.is_unreported()));
+    // An agent of another version may not report for long. An approval has no marker, so it need not wait for that.
     let objects = facts.objects.known();
-    if objects.is_some_and(|it| !it.serving_requests.is_empty()) {
+    if unreported.iter().all(|known| known.is_other_version)
+        && objects.is_some_and(|it| !it.serving_requests.is_empty())
+    {
         steps.push(Step::ApproveServing { via: via.clone() });
+    }
+    if !unreported.is_empty() {
+        return steps;
     }
     // Only an apply introduces quorate's placement to a cluster.
     if let Some(dns) = facts.dns.known().filter(|it| !it.spread)

@@ -184,6 +184,28 @@ fn a_bootstrap_node_that_is_missing_from_the_record_is_recorded_again() {
 }
 
 #[test]
+fn a_control_plane_of_another_version_holds_up_no_csr() {
+    let (mut facts, desired) = (healthy(3), kubeadm(3));
+    facts.objects = Observed::Known(ObjectFacts {
+        serving_requests: [name("n2")].into(),
+        ..Default::default()
+    });
+    for is_other_version in [false, true] {
+        *node_mut(&mut facts, "n3") = NodeFacts {
+            enrolled: true,
+            connected: true,
+            is_other_version,
+            ..NodeFacts::default()
+        };
+        let steps = super::objects::steps(inputs(&facts, &desired, NOW));
+        assert_eq!(
+            kinds(&steps).contains(&StepKind::ApproveServing),
+            is_other_version
+        );
+    }
+}
+
+#[test]
 fn a_pending_csr_does_not_unsettle_the_cluster() {
     let (mut facts, mut desired) = large_cluster(true);
     for node in desired.nodes.iter_mut() {

@@ -1,7 +1,8 @@
 //! Upgrades agents. This controller runs beside every operation, because an operation waits for an agent of another protocol.
 //!
 //! By itself, it gives an agent of an older release the leader's release, and nothing else. A person may ask for a newer package.
-//! One agent proves the package, and the others follow in batches. No batch begins while an agent of the last one is not back.
+//! One agent proves the package, and the others follow in batches. No batch begins while an agent of the last one is not back, except
+//! that one worker may be lost.
 
 #[cfg(test)]
 mod tests;
@@ -15,6 +16,8 @@ use std::collections::BTreeSet;
 
 /// How many agents are upgraded at once, unless a person asks for another number.
 pub const BATCH_SIZE: usize = 5;
+/// An upgraded agent is back within seconds. After this much silence, its machine or its package has failed.
+const LOST_AFTER_MS: u64 = 60_000;
 
 /// Why an agent does not have the leader's version yet.
 #[derive(Clone, Debug, PartialEq)]
@@ -119,9 +122,18 @@ pub fn batches(nodes: Vec<(String, Option<String>)>, batch_size: usize) -> Vec<V
     std::iter::from_fn(next).collect()
 }
 
+/// The agent that halts the upgrade. One lost worker does not, unless a person waits for it. Its machine may have died, and no pod is moved
+/// off it before the control planes are upgraded.
 fn not_back(facts: &CoordinatorFacts) -> Option<&OldAgent> {
-    let mut agents = facts.old_agents.iter();
-    agents.find(|agent| agent.is_begun && !agent.reports)
+    let agents = facts.old_agents.iter();
+    let mut absent = agents.filter(|agent| agent.is_begun && !agent.reports);
+    let first = absent.next()?;
+    let is_spared =
+        first.server_of.is_none() && !first.is_asked && first.silent_ms >= LOST_AFTER_MS;
+    match is_spared {
+        true => absent.next(),
+        false => Some(first),
+    }
 }
 
 /// An agent installs the coordinator on its machine, so it does not restart before that is done.
@@ -138,7 +150,7 @@ fn next_batch(facts: &CoordinatorFacts) -> Vec<&OldAgent> {
         return Vec::new();
     }
     let (mut proven, unproven): (Vec<_>, Vec<_>) = ready(facts)
-        .filter(|agent| !agent.is_begun)
+        .filter(|agent| !agent.is_begun && !agent.is_busy)
         .partition(|agent| agent.is_proven);
     if proven.is_empty() {
         return Vec::from_iter(first_to_try(facts, unproven));

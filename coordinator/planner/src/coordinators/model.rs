@@ -85,6 +85,9 @@ pub struct OldAgent {
     /// The cluster in which it is a control plane, an etcd member or a load balancer.
     pub server_of: Option<String>,
     pub reports: bool,
+    pub silent_ms: u64,
+    /// It runs an order, behind which its upgrade would wait.
+    pub is_busy: bool,
     /// The running operation names it.
     pub is_asked: bool,
     pub has_package: bool,

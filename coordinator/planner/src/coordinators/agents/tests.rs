@@ -73,6 +73,28 @@ fn an_agent_that_is_not_back_halts_the_others() {
 }
 
 #[test]
+fn one_lost_worker_halts_nothing_but_a_second_or_a_server_does() {
+    for (lost, expected) in [("w1", "n1 w2 w3"), ("w1 w2", ""), ("n1", "")] {
+        let mut facts = facts("n1 w1 w2 w3");
+        for agent in facts
+            .old_agents
+            .iter_mut()
+            .filter(|it| lost.contains(&it.node))
+        {
+            (agent.is_begun, agent.reports, agent.silent_ms) = (true, false, LOST_AFTER_MS);
+        }
+        assert_eq!(upgraded(&facts), expected, "{lost}");
+    }
+}
+
+#[test]
+fn an_agent_finishes_its_order_while_the_others_go_on() {
+    let mut facts = facts("n1 n2 w1");
+    facts.old_agents[0].is_busy = true;
+    assert_eq!(upgraded(&facts), "n2 w1");
+}
+
+#[test]
 fn a_failed_installation_or_a_missing_package_holds_up_no_other() {
     let mut facts = facts("w1 w2 w3");
     facts.old_agents[0].is_begun = true;
