@@ -11,7 +11,7 @@ use crate::observe::{
 };
 use crate::operations;
 use crate::shared::Shared;
-use quorate_planner::diagnosis::{Checked, Diagnosis, Evidence, diagnose};
+use quorate_planner::diagnosis::{Checked, Diagnosis, Evidence, OtherVersion, diagnose};
 use quorate_planner::model::{DesiredState, Facts, Formation, Inputs, Time};
 use quorate_planner::round::{self, Round};
 use quorate_planner::safety::availability::layout::{self, Host, Surroundings};
@@ -42,6 +42,7 @@ pub struct Gathered<'a> {
     snapshot_failures: BTreeMap<String, Problem>,
     store_notices: Vec<String>,
     joins: Vec<Problem>,
+    other_versions: BTreeMap<String, OtherVersion>,
     /// The system's time, by which a plan also judges the apt key.
     system_unix: u64,
     link_failure: Option<CheckLine>,
@@ -80,6 +81,7 @@ impl<'a> Gathered<'a> {
             restore_points: known,
             snapshot_failures: (shared.snapshot_failures.get(&record.name)).unwrap_or_default(),
             link_failure,
+            other_versions: old_agents::other_versions(shared, &agents),
             system_unix: quorate_system::clock::unix().unsigned_abs(),
             store_notices: shared.store.notices(),
             joins: joins::describe(shared, record, desired, &facts)?,
@@ -109,7 +111,7 @@ impl<'a> Gathered<'a> {
             is_endpoint_virtual: layout::host(self.desired, &self.around.resolved)
                 == Host::VirtualIp,
             reports: reports.collect(),
-            other_versions: old_agents::other_versions(self.shared, agents),
+            other_versions: &self.other_versions,
             node_objects: components::node_objects(record, agents, self.now),
             seen_on_nodes: components::node_findings(record, agents, self.now),
             balancers: &self.balancers,

@@ -75,14 +75,11 @@ pub fn observe(shared: &Shared, facts: &CoordinatorFacts) -> Result<Vec<OldAgent
 }
 
 /// The agents of another protocol, each with what its upgrade waits for.
-pub fn other_versions<'a>(
-    shared: &'a Shared,
-    agents: &'a AgentStates,
-) -> BTreeMap<&'a String, OtherVersion<'a>> {
+pub fn other_versions(shared: &Shared, agents: &AgentStates) -> BTreeMap<String, OtherVersion> {
     let waits = lock(&shared.leader.agent_waits);
-    let describe = |agent: &'a AgentState| OtherVersion {
-        agent: &agent.version,
-        leader: &shared.version,
+    let describe = |agent: &AgentState| OtherVersion {
+        agent: agent.version.clone(),
+        leader: shared.version.clone(),
         wait: match is_behind(shared, agent) {
             true => waits
                 .get(machine(&agent.name))
@@ -93,7 +90,7 @@ pub fn other_versions<'a>(
     };
     let others = agents.iter().filter(|(_, agent)| agent.is_other_version());
     others
-        .map(|(name, agent)| (name, describe(agent)))
+        .map(|(name, agent)| (name.clone(), describe(agent)))
         .collect()
 }
 

@@ -24,7 +24,7 @@ pub struct Evidence<'a> {
     /// The last report of each connected agent.
     pub reports: BTreeMap<&'a String, &'a NodeReport>,
     /// The connected agents of another protocol. They have no report.
-    pub other_versions: BTreeMap<&'a String, OtherVersion<'a>>,
+    pub other_versions: &'a BTreeMap<String, OtherVersion>,
     /// It is `None` if no control plane lists the Nodes.
     pub node_objects: Option<BTreeMap<&'a String, &'a KubeNode>>,
     /// The pressure and the stuck pods that a control plane sees. `where` names the node.
@@ -37,9 +37,9 @@ pub struct Evidence<'a> {
     pub checked: &'a Checked,
 }
 
-pub struct OtherVersion<'a> {
-    pub agent: &'a str,
-    pub leader: &'a str,
+pub struct OtherVersion {
+    pub agent: String,
+    pub leader: String,
     pub wait: AgentWait,
 }
 

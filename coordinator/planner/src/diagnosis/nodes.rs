@@ -88,7 +88,7 @@ fn of_node(evidence: &Evidence<'_>, node: &DesiredNode, should_serve: bool) -> V
     findings
 }
 
-fn other_version(machine: &str, other: &OtherVersion<'_>) -> Problem {
+fn other_version(machine: &str, other: &OtherVersion) -> Problem {
     let OtherVersion {
         agent,
         leader,

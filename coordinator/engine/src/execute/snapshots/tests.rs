@@ -77,8 +77,14 @@ async fn another_member_replaces_one_that_fails() {
     let request = || CreateSnapshotRequest {
         cluster: "c".into(),
     };
-    let record = cluster_record(&engine);
-    let reported = || failures(&engine.shared, "c", &members(&engine.shared, &record));
+    let reported = || {
+        let failures = engine.shared.snapshot_failures.get("c").unwrap_or_default();
+        Vec::from_iter(
+            failures
+                .iter()
+                .map(|(node, it)| format!("{node}: {}", it.what)),
+        )
+    };
 
     refuses("n2", Some("take-snapshot"));
     let answer = engine.create_snapshot(WHO, request()).await;

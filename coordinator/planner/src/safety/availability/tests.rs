@@ -188,7 +188,7 @@ fn faults(facts: &Facts, desired: &DesiredState) -> Vec<String> {
         stage: None,
         is_endpoint_virtual: true,
         reports: BTreeMap::new(),
-        other_versions: BTreeMap::new(),
+        other_versions: &BTreeMap::new(),
         node_objects: None,
         seen_on_nodes: &[],
         balancers: &[],
