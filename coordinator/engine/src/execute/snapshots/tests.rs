@@ -1,6 +1,6 @@
 use super::*;
 use crate::testing::World;
-use crate::tests::{THREE, WHO, bootstrap, cluster_record, edit_node, file};
+use crate::tests::{THREE, WHO, bootstrap, edit_node, file};
 
 #[test]
 fn one_copy_is_too_few() {
