@@ -179,7 +179,13 @@ impl<'a> AddonWaiter<'a> {
                     .say(format!("{WARNING}from this node, {problem}"));
                 Ok(None)
             }
-            _ => Ok(Some(problem)),
+            Phase::RollingOut
+            | Phase::Refused
+            | Phase::SystemPodFailing
+            | Phase::AwaitingOperator
+            | Phase::AwaitingNetwork
+            | Phase::DnsStarting
+            | Phase::DnsUnrouted => Ok(Some(problem)),
         }
     }
 

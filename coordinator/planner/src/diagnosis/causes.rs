@@ -6,6 +6,10 @@ use quorate_proto::v1::{CheckName, Code, Reason, Severity};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The part in the table of kinds, unless the finding says more than its kind.
+#[expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "the other parts stay as the table of kinds has them"
+)]
 fn part(finding: &Finding) -> Part {
     let Id { kind, node, object } = &finding.id;
     let is_unit = |name| *kind == CheckName::Service && object.contains(name);

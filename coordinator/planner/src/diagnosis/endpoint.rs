@@ -48,7 +48,10 @@ fn reference(evidence: &Evidence<'_>, reference: &EndpointRefStatus) -> Option<F
         ReferenceState::Outside if !reference.next.is_empty() => {
             listed(problem(Code::EndpointOutside, &describe()))
         }
-        _ => return None,
+        ReferenceState::InLine
+        | ReferenceState::Local
+        | ReferenceState::Earlier
+        | ReferenceState::Outside => return None,
     })
 }
 

@@ -39,10 +39,7 @@ async fn read_by(site: &Site, who: &str) -> String {
 }
 
 async fn events(site: &Site, who: &str, id: String) -> Vec<OperationEvent> {
-    let request = WatchOperationRequest {
-        id,
-        ..Default::default()
-    };
+    let request = WatchOperationRequest { id };
     let watched = site.app.engine.watch_operation(who, request).await;
     watched.unwrap().map(Result::unwrap).collect().await
 }

@@ -56,9 +56,9 @@ pub enum NodeRepair {
 
 impl NodeRepair {
     pub fn new(kind: RepairKind, is_etcd_full: bool) -> Self {
-        match kind {
-            RepairKind::Defragment => Self::Defragment { full: is_etcd_full },
-            kind => Self::Plain(kind),
+        match kind == RepairKind::Defragment {
+            true => Self::Defragment { full: is_etcd_full },
+            false => Self::Plain(kind),
         }
     }
 
