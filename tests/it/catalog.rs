@@ -92,7 +92,8 @@ pub fn tests() -> Vec<Test> {
         Ci,       14, 3, three_control_planes::lifecycle::a_cluster_through_its_life;
         Ci,       10, 3, three_control_planes::quick_start::the_quick_start_word_for_word;
         Full,      4, 3, three_control_planes::registry::images_are_pushed_and_always_pulled;
-        Released, 11, 3, three_control_planes::released::one_command_upgrades_quorate;
+        Released,  7, 3, three_control_planes::released::one_command_upgrades_quorate;
+        Released,  5, 3, three_control_planes::released::the_installed_command_line_upgrades_quorate;
         Full,      7, 3, three_control_planes::released::an_upgrade_stops_at_a_broken_package;
         Full,      8, 3, three_control_planes::removal::control_planes_and_workers_are_removed_and_replaced;
         Full,     20, 3, three_control_planes::repair::members::etcd_is_kept_well;

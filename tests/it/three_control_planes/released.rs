@@ -1,7 +1,7 @@
 //! Upgrades quorate under visits, on a production cluster.
 
 use crate::support::coordinators::{settled, unpack_new_release, upgrade};
-use crate::support::expect::says_nothing_to_do;
+use crate::support::expect::{ensure_says, says_nothing_to_do};
 use crate::support::fleets::{FORM, MEMBERS, SOON, edit, released_packages, sh};
 use crate::support::production::{LEASE_HOLDERS, Production};
 use anyhow::{Result, ensure};
@@ -20,6 +20,12 @@ rm -rf tree; dpkg-deb --raw-extract $name.deb tree; sed -i "s/^Version: .*/Versi
 pub fn one_command_upgrades_quorate() -> Steps<Production> {
     Steps::on(|| Production::boot_with("released", &released_packages()?))
         .chain(steps![a_worker_joins, while_the_worker_reboots])
+}
+
+/// The release's command line upgrades the agents first, so its leader gives orders to today's agents for a while.
+pub fn the_installed_command_line_upgrades_quorate() -> Steps<Production> {
+    Steps::on(|| Production::boot_with("released", &released_packages()?))
+        .chain(steps![with_the_agents_first])
 }
 
 pub fn an_upgrade_stops_at_a_broken_package() -> Steps<Production> {
@@ -89,12 +95,7 @@ fn while_the_worker_reboots(cluster: &Production) -> Result<()> {
     fleet.wait_operation(reboot, FORM)?;
     let version = sh(n1, "dpkg-deb --field /var/tmp/new/agent.deb Version")?;
     ensure!(having(cluster, version.trim())? == 7);
-    for name in MEMBERS {
-        sh(
-            cluster.node(name)?,
-            "systemctl is-active quorate-fence && test ! -e /var/lib/quorate-agent/last-fencing.json",
-        )?;
-    }
+    never_fenced(cluster)?;
     settled(fleet, 3)?;
     let again = format!("{OLD_COMMAND} coordinator upgrade /var/tmp/new/*.deb --yes");
     let again = n1.run_within(SOON, ["sh", "-c", &again])?;
@@ -105,6 +106,30 @@ fn while_the_worker_reboots(cluster: &Production) -> Result<()> {
     );
     cluster.healthy()?;
     says_nothing_to_do(&fleet.apply(&fleet.applied()?, FORM)?)
+}
+
+fn with_the_agents_first(cluster: &Production) -> Result<()> {
+    let (fleet, n1) = (&cluster.fleet, cluster.node("n1")?);
+    unpack_new_release(n1)?;
+    let line = "quorate coordinator upgrade /var/tmp/new/*.deb --yes";
+    let output = n1.run_within(FORM, ["sh", "-c", line])?;
+    println!("# {line}\n{}", output.printed());
+    ensure_says(&output, 0, &["quorate is upgraded"])?;
+    let version = sh(n1, "dpkg-deb --field /var/tmp/new/agent.deb Version")?;
+    ensure!(having(cluster, version.trim())? == 6);
+    never_fenced(cluster)?;
+    settled(fleet, 3)?;
+    cluster.healthy()?;
+    says_nothing_to_do(&fleet.apply(&fleet.applied()?, FORM)?)
+}
+
+fn never_fenced(cluster: &Production) -> Result<()> {
+    let script =
+        "systemctl is-active quorate-fence && test ! -e /var/lib/quorate-agent/last-fencing.json";
+    for name in MEMBERS {
+        sh(cluster.node(name)?, script)?;
+    }
+    Ok(())
 }
 
 fn past_a_broken_package(cluster: &Production) -> Result<()> {
