@@ -18,9 +18,9 @@ pub async fn read(
 ) -> Result<(Option<ClaimListing>, usize), Problem> {
     // A hold begins before its volume goes, and ends after that is back. So one of the lists around the volumes has it.
     let earlier_holds = holds::all(client).await?;
-    let volumes: Vec<PersistentVolume> = all_of(client).await?;
+    let volumes = volumes(client).await?;
     // A claim is older than its volume. So a volume's claim that this list lacks has been deleted.
-    let claims: Vec<PersistentVolumeClaim> = all_of(client).await?;
+    let claims = claims(client).await?;
     let count = claims.len() + volumes.len() + earlier_holds.len();
     let holds = earlier_holds.into_iter().chain(holds::all(client).await?);
     let mut all = Objects {
@@ -44,6 +44,33 @@ pub async fn read(
         Some(listing).filter(|listing| listing.claims.len() <= MAX_CLAIMS),
         count,
     ))
+}
+
+/// They are read as [`Slim`], because parsing their managed fields would take most of an idle agent's CPU time.
+async fn volumes(client: &Client) -> Result<Vec<PersistentVolume>, Problem> {
+    let whole = |it: Slim<PersistentVolume, _, _>| {
+        Some(PersistentVolume {
+            metadata: it.metadata,
+            spec: it.spec,
+            status: it.status,
+        })
+    };
+    Api::all(client.clone())
+        .list_map(&in_small_pages(), whole)
+        .await
+}
+
+async fn claims(client: &Client) -> Result<Vec<PersistentVolumeClaim>, Problem> {
+    let whole = |it: Slim<PersistentVolumeClaim, _, _>| {
+        Some(PersistentVolumeClaim {
+            metadata: it.metadata,
+            spec: it.spec,
+            status: it.status,
+        })
+    };
+    Api::all(client.clone())
+        .list_map(&in_small_pages(), whole)
+        .await
 }
 
 /// Returns `None` if the claim has been deleted, also if a newer one has its name.
