@@ -46,7 +46,7 @@ pub async fn read(
     ))
 }
 
-/// They are read as [`Slim`], because parsing their managed fields would take most of an idle agent's CPU time.
+/// They are read as [`Slim`], which skips their managed fields, because an idle agent reads them every few seconds.
 async fn volumes(client: &Client) -> Result<Vec<PersistentVolume>, Problem> {
     let whole = |it: Slim<PersistentVolume, _, _>| {
         Some(PersistentVolume {
