@@ -1,8 +1,11 @@
 //! The calls that [`kube::Api`] lacks. Each returns a [`Problem`] that names its object.
 
 use super::client::{problem, status, unless, unreadable};
+use futures::StreamExt;
+use futures::future::BoxFuture;
 use kube::api::{
     DeleteParams, GetParams, ListParams, Patch, PatchParams, PostParams, Request, Resource,
+    WatchParams,
 };
 use kube::{Api, Client};
 use quorate_proto::v1::{Code, Problem};
@@ -261,6 +264,36 @@ async fn pages<K: Clone + DeserializeOwned + Debug, T>(
     let what = format!("the list has more than {MAX_PAGES} pages");
     let too_long = Problem::new(Code::AnswerTooLarge, what);
     Err(kube::Error::Service(too_long.into()))
+}
+
+/// Returns when an object of the list has changed since this version of it, or when the watch ends. The caller limits the time.
+pub async fn await_change<K>(api: &Api<K>, list: &ListParams, version: &str) -> Result<(), Problem>
+where
+    K: Clone + DeserializeOwned + Debug,
+{
+    let params = WatchParams {
+        label_selector: list.label_selector.clone(),
+        field_selector: list.field_selector.clone(),
+        ..WatchParams::default().disable_bookmarks()
+    };
+    let events = api.watch(&params, version).await.map_err(problem)?;
+    std::pin::pin!(events).next().await;
+    Ok(())
+}
+
+/// Notes the version of the list, and returns [`await_change`] from that version on. A watch that fails counts as a change.
+pub async fn next_change<K>(
+    api: Api<K>,
+    list: ListParams,
+) -> Result<BoxFuture<'static, ()>, Problem>
+where
+    K: Clone + DeserializeOwned + Debug + Send + 'static,
+{
+    let page = api.list(&list.clone().limit(1)).await.map_err(problem)?;
+    let version = page.metadata.resource_version.unwrap_or_default();
+    Ok(Box::pin(async move {
+        let _ = await_change(&api, &list, &version).await;
+    }))
 }
 
 /// Reads what has this path, such as one that was stored. Returns `None` if nothing has.

@@ -1,15 +1,14 @@
 //! Reads LoadBalancer Services and the Secrets of the HTTPS certificate, and builds the patch of a Service's status.
 
-use super::calls::{path_exists, read_path};
+use super::calls::{self, path_exists, read_path};
 use super::prelude::*;
 use super::slim::Verbatim;
 use crate::host::files;
-use futures::StreamExt;
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::{
     self as corev1, LoadBalancerIngress, Namespace, Secret, Service, ServiceSpec,
 };
-use kube::api::{DynamicObject, ObjectList, WatchParams};
+use kube::api::{DynamicObject, ObjectList};
 use quorate_proto::entrances::{
     CERTIFICATE_SECRET, CHAIN_FILE, PROXY_PROTOCOL, SERVICE_CLASS, TRAEFIK_LAYOUT,
 };
@@ -96,13 +95,8 @@ pub async fn list(
 
 /// Returns when one of the Services has changed since this version of their list, or when the watch ends. The caller limits the time.
 pub async fn await_change(client: &Client, version: &str) -> Result<(), Problem> {
-    let params = WatchParams::default()
-        .fields(LOAD_BALANCERS)
-        .disable_bookmarks();
     let api = Api::<Slim<Service>>::all(client.clone());
-    let events = api.watch(&params, version).await.map_err(client::problem)?;
-    std::pin::pin!(events).next().await;
-    Ok(())
+    calls::await_change(&api, &everything().fields(LOAD_BALANCERS), version).await
 }
 
 async fn other_controller(client: &Client) -> Result<Option<&'static str>, Problem> {

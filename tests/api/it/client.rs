@@ -1,13 +1,16 @@
 //! The answers of the API server on which the agent's client relies.
 
-use crate::support::client::CONFIG_MAPS;
+use crate::support::client::{CLAIMS, CONFIG_MAPS, STORAGE_CLASSES, VOLUMES};
 use crate::support::cluster::Cluster;
-use crate::support::objects::config_map;
+use crate::support::objects::{claim, config_map};
 use anyhow::Result;
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::{ApiResource, DynamicObject, GroupVersionKind};
+use quorate_agent::kubernetes::claims::listing;
 use quorate_agent::kubernetes::prelude::*;
 use serde_json::json;
+use std::time::Duration;
+use tokio::time::timeout;
 
 #[test]
 fn conflicts_preconditions_and_pages_are_understood() -> Result<()> {
@@ -65,4 +68,34 @@ fn conflicts_preconditions_and_pages_are_understood() -> Result<()> {
         );
         Ok(())
     })
+}
+
+#[test]
+fn each_kind_of_the_claims_listing_ends_its_watch() -> Result<()> {
+    let cluster = Cluster::without_controllers()?;
+    let api = &cluster.api;
+    let maps = api.within("kube-system", CONFIG_MAPS);
+    let mut hold = config_map("hold", "");
+    hold["metadata"]["labels"] = json!({"quorate.dev/hold": "true"});
+    let spec = json!({"accessModes": ["ReadWriteOnce"], "capacity": {"storage": "1Gi"}, "hostPath": {"path": "/srv"}});
+    let volume = json!({"metadata": {"name": "volume"}, "spec": spec});
+    let class = json!({"metadata": {"name": "class"}, "provisioner": "example.com/other"});
+    for (collection, object) in [
+        (api.within("default", CLAIMS), claim("data")),
+        (api.all(VOLUMES), volume),
+        (api.all(STORAGE_CLASSES), class),
+        (api.within("kube-system", CONFIG_MAPS), hold),
+    ] {
+        let mut change = Box::pin(api.call(async |it| listing::next_change(it).await)?);
+        let mut ends_within = |seconds| {
+            let within = Duration::from_secs(seconds);
+            api.call(async |_| timeout(within, &mut change).await.is_ok())
+        };
+        let name = object["metadata"]["name"].as_str().unwrap_or_default();
+        maps.create(&config_map(&format!("unrelated-{name}"), ""))?;
+        assert!(!ends_within(1), "before {name}");
+        collection.create(&object)?;
+        assert!(ends_within(20), "after {name}");
+    }
+    Ok(())
 }

@@ -145,9 +145,13 @@ fn name(claim_uid: &str) -> String {
     format!("quorate-hold-{claim_uid}")
 }
 
+/// Selects the records among the ConfigMaps of kube-system.
+pub fn selector() -> ListParams {
+    ListParams::default().labels(LABEL)
+}
+
 pub async fn all(client: &Client) -> Result<Vec<Record>, Problem> {
-    let labelled = ListParams::default().labels(LABEL);
-    let objects = in_system(client).list_all(&labelled).await?;
+    let objects = in_system(client).list_all(&selector()).await?;
     objects.into_iter().map(Record::parse).collect()
 }
 

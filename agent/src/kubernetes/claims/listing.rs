@@ -3,8 +3,11 @@
 use super::entries::Objects;
 use super::holds;
 use super::objects::{self, ClaimRef, NODE};
+use crate::kubernetes::calls;
+use crate::kubernetes::objects::in_system;
 use crate::kubernetes::prelude::*;
-use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim};
+use futures::future::select_all;
+use k8s_openapi::api::core::v1::{ConfigMap, Node, PersistentVolume, PersistentVolumeClaim};
 use k8s_openapi::api::storage::v1::StorageClass;
 
 use quorate_proto::v1::{Claim, ClaimListing, ClaimPhase, LocalClass, Problem, VolumeSource};
@@ -46,7 +49,19 @@ pub async fn read(
     ))
 }
 
-/// They are read as [`Slim`], which skips their managed fields, because an idle agent reads them every few seconds.
+/// The returned future ends once a claim, a volume, a class or a hold has changed after this call, or once that is no longer known.
+pub async fn next_change(client: &Client) -> Result<impl Future<Output = ()> + use<>, Problem> {
+    let own = || client.clone();
+    let changes = [
+        calls::next_change(Api::<Slim<PersistentVolumeClaim>>::all(own()), everything()).await?,
+        calls::next_change(Api::<Slim<PersistentVolume>>::all(own()), everything()).await?,
+        calls::next_change(Api::<Slim<StorageClass>>::all(own()), everything()).await?,
+        calls::next_change(in_system::<Slim<ConfigMap>>(client), holds::selector()).await?,
+    ];
+    Ok(async move { drop(select_all(changes).await) })
+}
+
+/// They are read as [`Slim`], which skips their managed fields, because parsing those is slow.
 async fn volumes(client: &Client) -> Result<Vec<PersistentVolume>, Problem> {
     let whole = |it: Slim<PersistentVolume, _, _>| {
         Some(PersistentVolume {

@@ -13,6 +13,8 @@ use tokio_util::task::AbortOnDropHandle;
 const MIN_REST: Duration = Duration::from_secs(2);
 /// Keeps the agent's share of a core from growing with the cluster.
 const REST_PER_OBJECT: Duration = Duration::from_millis(5);
+/// A listing in which no watch has seen a change is read again after this long, because a watch can stall unnoticed.
+const MAX_UNCHANGED: Duration = Duration::from_secs(30);
 /// For how long after its rest a listing is still reported.
 const MAX_OVERDUE: Duration = Duration::from_secs(10);
 /// How long a report waits for a reading that it has started. A usual one takes milliseconds.
@@ -24,12 +26,26 @@ struct Reading {
     began: Instant,
     rest: Duration,
     listing: Option<ClaimListing>,
+    /// It runs until the listing may be out of date.
+    watch: Option<AbortOnDropHandle<()>>,
+}
+
+impl Reading {
+    fn is_unchanged(&self) -> bool {
+        self.watch.as_ref().is_some_and(|it| !it.is_finished())
+    }
+
+    fn is_due(&self) -> bool {
+        self.began.elapsed() >= self.rest && !self.is_unchanged()
+    }
 }
 
 #[derive(Default)]
 pub struct ClaimCache {
     last: Option<Reading>,
     task: Option<AbortOnDropHandle<Reading>>,
+    /// When a report has last found the listing unchanged.
+    confirmed: Option<Instant>,
 }
 
 impl ClaimCache {
@@ -58,7 +74,10 @@ impl ClaimCache {
             self.last = task.await.ok();
         }
         let last = self.last.as_ref();
-        if self.task.is_none() && last.is_none_or(|last| last.began.elapsed() >= last.rest) {
+        if last.is_some_and(Reading::is_unchanged) {
+            self.confirmed = Some(Instant::now());
+        }
+        if self.task.is_none() && last.is_none_or(Reading::is_due) {
             let wait = last.map_or(WAIT_AFTER_ORDER, |_| WAIT);
             let task = self.task.insert(AbortOnDropHandle::new(tokio::spawn(read)));
             if let Ok(reading) = tokio::time::timeout(wait, task).await {
@@ -66,7 +85,10 @@ impl ClaimCache {
                 self.last = reading.ok();
             }
         }
-        let is_fresh = |last: &&Reading| last.began.elapsed() <= last.rest + MAX_OVERDUE;
+        let is_fresh = |last: &&Reading| {
+            let is_confirmed = self.confirmed.is_some_and(|at| at.elapsed() <= MAX_OVERDUE);
+            is_confirmed || last.began.elapsed() <= last.rest + MAX_OVERDUE
+        };
         self.last.as_ref().filter(is_fresh)?.listing.clone()
     }
 }
@@ -74,6 +96,8 @@ impl ClaimCache {
 /// Logs only the first of several failures.
 async fn read(paths: Paths, local: LocalApi, nodes: Vec<String>, was_known: bool) -> Reading {
     let began = Instant::now();
+    // The watch begins first, so that it sees a change during the reading. Without one, the next reading follows the rest.
+    let watch = watch(&local).await.ok();
     let (listing, objects) = list(&paths, local, &nodes).await.unwrap_or_else(|problem| {
         if was_known {
             tracing::warn!(%problem, "cannot list the volume claims");
@@ -83,8 +107,16 @@ async fn read(paths: Paths, local: LocalApi, nodes: Vec<String>, was_known: bool
     Reading {
         began,
         rest: MIN_REST + REST_PER_OBJECT.mul_f64(objects as f64),
+        watch: watch.filter(|_| listing.is_some()),
         listing,
     }
+}
+
+async fn watch(local: &LocalApi) -> Result<AbortOnDropHandle<()>, Problem> {
+    let change = listing::next_change(&local.clone()?).await?;
+    Ok(AbortOnDropHandle::new(tokio::spawn(async {
+        let _ = tokio::time::timeout(MAX_UNCHANGED, change).await;
+    })))
 }
 
 async fn list(
@@ -110,7 +142,32 @@ mod tests {
             began,
             rest: MIN_REST,
             listing,
+            watch: None,
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_unchanged_listing_is_not_read_again_and_a_changed_one_is() {
+        let known = || Some(ClaimListing::default());
+        let change = tokio::spawn(tokio::time::sleep(2 * MAX_OVERDUE + MIN_REST));
+        let watched = async move {
+            Reading {
+                watch: Some(AbortOnDropHandle::new(change)),
+                ..reading(Duration::ZERO, known()).await
+            }
+        };
+        let mut cache = ClaimCache::default();
+        assert!(cache.advance(watched).await.is_some());
+        tokio::time::sleep(2 * MAX_OVERDUE).await;
+        let failing = reading(Duration::ZERO, None);
+        assert!(cache.advance(failing).await.is_some(), "it was not due");
+
+        tokio::time::sleep(2 * MIN_REST).await;
+        let hanging = || reading(10 * MAX_OVERDUE, known());
+        assert!(cache.advance(hanging()).await.is_some());
+        assert!(cache.task.is_some(), "the change has started a reading");
+        tokio::time::sleep(MAX_OVERDUE).await;
+        assert!(cache.advance(hanging()).await.is_none());
     }
 
     #[tokio::test(start_paused = true)]
