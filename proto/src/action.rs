@@ -138,6 +138,7 @@ impl Action {
             Action::ChangeDirectories(_) => Properties { kind: "change-directories", queued: false, ..UNIT },
             Action::ChangeClaims(_) => Properties { kind: "change-claims", needs_kubernetes: true, writes_objects: true, cancellable: true, queued: false, ..UNIT },
             Action::CopyVolumes(_) => Properties { kind: "copy-volumes", needs_kubernetes: true, cancellable: true, queued: false, ..UNIT },
+            Action::SendBackup(_) => Properties { kind: "send-backup", needs_kubernetes: true, cancellable: true, queued: false, ..UNIT },
             Action::SendVolume(_) => Properties { kind: "send-volume", read_only: true, cancellable: true, queued: false, ..UNIT },
             Action::ReceiveVolume(_) => Properties { kind: "receive-volume", cancellable: true, queued: false, ..UNIT },
             Action::RecoverMember(_) => Properties { kind: "recover-member", ..UNIT },

@@ -48,6 +48,7 @@ mod fuzz;
 pub mod helm;
 pub mod kubeadm;
 pub mod limits;
+pub mod packs;
 mod log_component;
 pub mod mask;
 mod messages;

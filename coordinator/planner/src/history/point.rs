@@ -1,6 +1,7 @@
 //! A restore point as it is stored at the location, in JSON. It holds no secret.
 
 use crate::model::{ClaimUid, Reading};
+use quorate_proto::packs::PackIds;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -115,12 +116,17 @@ pub struct Data {
     pub id: String,
     /// The ID of the site that has written it.
     pub site: String,
-    pub archive: String,
-    /// When the copy began.
+    pub content: Content,
+    /// When the pods were paused. For version 0.5.0, it is when the copy began.
     pub taken: Reading,
+    /// The disk space that a restore needs.
     pub bytes: u64,
+    /// What the backup has added to the location.
+    pub sent_bytes: u64,
     pub consistency: Consistency,
     pub paused_ms: u64,
+    /// It is of another instant than the other volumes of its application.
+    pub is_apart: bool,
     pub node: String,
     /// The directory that was copied. A driver's volume has none.
     pub path: Option<String>,
@@ -130,6 +136,34 @@ pub struct Data {
     /// Version 0.5.0 describes the archive in a file of its own.
     #[serde(skip)]
     pub entry: Option<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Content {
+    /// The path of a full copy of version 0.5.0.
+    Archive(String),
+    Tree(Tree),
+}
+
+impl Default for Content {
+    fn default() -> Self {
+        Content::Tree(Tree::default())
+    }
+}
+
+/// A copy in packs, which other copies of the claim share.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Tree {
+    /// The paths of the claim's packs begin with this.
+    pub prefix: String,
+    /// Where the list of its files begins, in hexadecimal.
+    pub root: String,
+    pub packs: PackIds,
+    /// One of the packs is missing or damaged.
+    #[serde(skip)]
+    pub is_damaged: bool,
 }
 
 #[derive(
@@ -158,15 +192,32 @@ pub enum Consistency {
 }
 
 impl PointClaim {
-    /// Whether it should have data, and has none or only a stand-in.
+    /// Whether it should have data, and has none, damaged data or only a stand-in.
     pub fn is_incomplete(&self) -> bool {
-        self.left_out.is_none() && (self.data.is_none() || self.failure.is_some())
+        let lacks_data = self.data.as_ref().is_none_or(Data::is_damaged);
+        self.left_out.is_none() && (lacks_data || self.failure.is_some())
     }
 }
 
 impl Data {
+    pub fn tree(&self) -> Option<&Tree> {
+        match &self.content {
+            Content::Tree(tree) => Some(tree),
+            Content::Archive(_) => None,
+        }
+    }
+
+    pub fn is_damaged(&self) -> bool {
+        self.tree().is_some_and(|tree| tree.is_damaged)
+    }
+
+    /// Its files apart from packs.
     pub fn files(&self) -> impl Iterator<Item = &String> {
-        self.entry.iter().chain([&self.archive])
+        let archive = match &self.content {
+            Content::Archive(path) => Some(path),
+            Content::Tree(_) => None,
+        };
+        self.entry.iter().chain(archive)
     }
 }
 
@@ -186,7 +237,7 @@ impl Point {
         claims.filter_map(|claim| Some((claim, claim.data.as_ref()?)))
     }
 
-    /// Each file that the point needs, with the ID of the site that has written it.
+    /// Each file that the point needs apart from packs, with the ID of the site that has written it.
     pub fn files(&self) -> impl Iterator<Item = (&String, &String)> {
         let own = self.entries.iter().chain(&self.archive);
         let own = own.chain(self.artifacts.values());
