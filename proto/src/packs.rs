@@ -59,7 +59,8 @@ impl FromIterator<PackId> for PackIds {
 
 impl From<PackIds> for Vec<String> {
     fn from(ids: PackIds) -> Self {
-        let text = |it: RangeInclusive<u64>| format!("{}-{}", PackId(*it.start()), PackId(*it.end()));
+        let text =
+            |it: RangeInclusive<u64>| format!("{}-{}", PackId(*it.start()), PackId(*it.end()));
         ids.0.into_iter().map(text).collect()
     }
 }

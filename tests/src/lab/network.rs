@@ -93,7 +93,7 @@ pub(super) fn plug(layout: &Layout, name: &str, address: Ipv4Addr) -> Result<()>
     ip(["netns", "add", &netns])?;
     let peer = format!("name eth0 address {mac} netns {netns}");
     ip_in(&switch, &format!("link add {cable} type veth peer {peer}"))?;
-    ip_in(&switch, &format!("link set {cable} master {BRIDGE}"))?;
+    join_bridge(&switch, &cable)?;
     let in_host = |line: &str| ip_in(&netns, line);
     in_host("link set lo up")?;
     in_host(&format!("addr add {address}/24 dev eth0"))?;
@@ -108,7 +108,14 @@ pub(super) fn plug_tap(layout: &Layout, name: &str) -> Result<()> {
     let switch = layout.scoped(SWITCH);
     let cable = cable(name);
     ip_in(&switch, &format!("tuntap add {cable} mode tap"))?;
-    ip_in(&switch, &format!("link set {cable} master {BRIDGE}"))
+    join_bridge(&switch, &cable)
+}
+
+/// A port gets no link-local address. The browser runs in the switch's namespace, and aborts the connections that it is opening whenever
+/// an address appears or disappears there.
+fn join_bridge(switch: &str, cable: &str) -> Result<()> {
+    ip_in(switch, &format!("link set dev {cable} addrgenmode none"))?;
+    ip_in(switch, &format!("link set {cable} master {BRIDGE}"))
 }
 
 /// Deletes the cable and the namespace, with its connections, routes and firewall rules.

@@ -1,7 +1,7 @@
 //! Headless Chromium in the lab's network, driven through WebDriver.
 
 use crate::lab::{Lab, Switch, eventually};
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use nix::sys::signal::{Signal, killpg};
@@ -119,7 +119,7 @@ impl Browser {
 
     /// Waits, without reloading the page, until the element visibly has the text. Returns all its text.
     pub fn shows(&self, selector: &str, text: &str, timeout: Duration) -> Result<String> {
-        eventually(timeout, &format!("{selector} to show {text:?}"), || {
+        let shown = eventually(timeout, &format!("{selector} to show {text:?}"), || {
             let element = self.find("css selector", selector)?;
             let shown = self.send(
                 "GET",
@@ -129,7 +129,26 @@ impl Browser {
             let shown = shown.as_str().unwrap_or_default();
             ensure!(shown.contains(text), "it shows: {shown}");
             Ok(Some(shown.to_owned()))
-        })
+        });
+        shown.map_err(|error| anyhow!("{error:#}\n{}", self.describe()))
+    }
+
+    /// The page's address, its text and the browser's log. Chromium's own error page names its error in the text.
+    fn describe(&self) -> String {
+        let script = "return `${location.href}\\n${document.body?.innerText.slice(0, 4000)}`";
+        let text = |answer: Result<Value>| match answer {
+            Ok(Value::String(text)) => text,
+            Ok(other) => format!("{other:#}"),
+            Err(error) => format!("unknown: {error:#}"),
+        };
+        let page = text(self.execute(script, ""));
+        let log = text(self.log());
+        format!("the page is {page}\nthe browser's log is {log}")
+    }
+
+    /// The errors since the last call.
+    fn log(&self) -> Result<Value> {
+        self.post("/se/log", &json!({"type": "browser"}))
     }
 
     pub fn script(&self, script: &str, argument: &str) -> Result<Value> {
@@ -162,8 +181,7 @@ impl Browser {
 
     /// Fails if a script has thrown an error or the content security policy has blocked something.
     pub fn ensure_no_errors(&self) -> Result<()> {
-        let mut entries: Vec<Value> =
-            serde_json::from_value(self.post("/se/log", &json!({"type": "browser"}))?)?;
+        let mut entries: Vec<Value> = serde_json::from_value(self.log()?)?;
         entries.retain(|it| it["source"] != "network");
         ensure!(entries.is_empty(), "{entries:#?}");
         Ok(())

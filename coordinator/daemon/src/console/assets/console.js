@@ -11,6 +11,7 @@
 const STALE_MS = 8000;
 const LIVE = '[data-every="2"]';
 const NO_ANSWER = "The coordinator did not answer. Try again.";
+const SIGN_IN_ATTEMPTS = 5;
 const parts = new WeakMap();
 // When the coordinator last answered, and when this tab last became visible.
 let heard = Date.now();
@@ -274,13 +275,23 @@ document.addEventListener("keydown", (event) => {
   search.focus();
 });
 
+// Repeats a post that got no answer. A link works once, so if only the answer was lost, the next one tells the user to print a new link.
+async function redeem(body) {
+  for (let attempt = 1; ; attempt++) {
+    const answer = await ask("/sign-in", { body, timeout: 20000 }).catch(() => undefined);
+    if (answer) return answer;
+    if (attempt === SIGN_IN_ATTEMPTS) return { foreign: "The coordinator did not answer. Open the link again." };
+    await new Promise((resume) => setTimeout(resume, 2000));
+  }
+}
+
 // The link's token is in the fragment, which is removed from the history before it is used.
 async function signIn() {
   if (["", "#main"].includes(location.hash)) return;
   const body = new URLSearchParams({ token: location.hash.slice(1) });
   history.replaceState(null, "", "/sign-in");
   root.dataset.loading = "page";
-  const answer = await ask("/sign-in", { body }).catch(() => ({ foreign: NO_ANSWER }));
+  const answer = await redeem(body);
   if (answer.redirect) location.replace(answer.redirect);
   else show(answer);
 }
