@@ -234,7 +234,7 @@ pub enum Command {
     /// List, back up or restore the volumes on the nodes' disks
     #[command(subcommand, alias = "volumes")]
     Volume(VolumeCommand),
-    /// List or verify the backups that are kept off site
+    /// List or verify the backups that are kept off site, or take files from them
     ///
     /// If the cluster file has a `backups` section, each snapshot is uploaded as a backup, so
     /// `quorate snapshot create` starts one. `quorate coordinator restore` and

@@ -6,6 +6,7 @@ pub mod apply;
 mod archives;
 pub mod artifacts;
 pub mod backup;
+mod backup_files;
 pub mod certificates;
 pub mod change;
 pub mod cluster;

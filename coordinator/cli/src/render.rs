@@ -2,6 +2,7 @@
 
 mod adoption;
 pub mod application;
+pub mod backup_files;
 pub mod ca_rotation;
 pub mod certificates;
 pub mod check;

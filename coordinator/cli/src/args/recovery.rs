@@ -4,6 +4,7 @@ use super::{
     ClusterArgs, ClusterChoice, ClusterFilter, ClusterName, DryRunArgs, OutputArgs, SourceArgs,
 };
 use clap::{Args, Subcommand};
+use std::ffi::OsString;
 use std::path::PathBuf;
 
 #[derive(Debug, Args)]
@@ -70,6 +71,63 @@ pub enum BackupsCommand {
     #[command(verbatim_doc_comment)]
     #[command(group = clap::ArgGroup::new("location").arg("from").required(true))]
     Verify(VerifyArgs),
+    /// List the claims in a backup, or the files of one; it needs no coordinator
+    ///
+    /// Examples:
+    ///   quorate backups files --from /mnt/backups --identity key.txt
+    ///   quorate backups files --from /mnt/backups --identity key.txt wiki/data uploads
+    #[command(verbatim_doc_comment)]
+    Files(FilesArgs),
+    /// Write the files of a claim from a backup into a directory; it needs no coordinator
+    ///
+    /// The files keep their paths below the directory. Only root keeps their owners. If the backup is
+    /// damaged, the command writes all that is left, names the files with lost content, and exits with 1.
+    ///
+    /// Examples:
+    ///   quorate backups extract --from /mnt/backups --identity key.txt wiki/data uploads --to out
+    #[command(verbatim_doc_comment)]
+    Extract(ExtractArgs),
+}
+
+/// The restore point whose files are read.
+#[derive(Debug, Args)]
+pub struct PointArgs {
+    /// Location of the backups: s3://BUCKET/PREFIX or a directory; see quorate-backups(7) for the credentials
+    #[arg(long, value_name = "LOCATION")]
+    pub from: String,
+    /// File with the age identity that decrypts them
+    #[arg(long, value_name = "FILE")]
+    pub identity: PathBuf,
+    /// ID of a restore point, or of a backup in `quorate volume backups`; the default is the newest
+    #[arg(long, value_name = "ID")]
+    pub backup: Option<String>,
+    #[command(flatten)]
+    pub cluster: ClusterArgs,
+}
+
+#[derive(Debug, Args)]
+pub struct FilesArgs {
+    /// Claim, as NAMESPACE/NAME; without it, the claims are listed
+    pub claim: Option<String>,
+    /// File or directory in the volume [default: all]
+    pub path: Option<OsString>,
+    #[command(flatten)]
+    pub point: PointArgs,
+    #[command(flatten)]
+    pub output: OutputArgs,
+}
+
+#[derive(Debug, Args)]
+pub struct ExtractArgs {
+    /// Claim, as NAMESPACE/NAME
+    pub claim: String,
+    /// File or directory in the volume [default: all]
+    pub path: Option<OsString>,
+    /// Directory to write; it is created, or must be empty
+    #[arg(long, value_name = "DIR")]
+    pub to: PathBuf,
+    #[command(flatten)]
+    pub point: PointArgs,
 }
 
 #[derive(Debug, Args)]

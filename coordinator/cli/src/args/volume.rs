@@ -15,12 +15,16 @@ pub enum VolumeCommand {
     },
     /// Send the data of claims to the location of the backups now
     ///
-    /// Pods pause briefly. The command ends once the location has a new restore point.
+    /// Only what has changed is sent. Pods pause briefly. A claim is backed up with the others of its
+    /// application. The command ends once the location has a new restore point.
     #[command(verbatim_doc_comment)]
     Backup {
         /// Claims, as NAMESPACE/NAME; the default is all
         #[arg(value_name = "CLAIM")]
         claims: Vec<String>,
+        /// First read all stored data at the location, and send again what is damaged
+        #[arg(long)]
+        check: bool,
         #[command(flatten)]
         cluster: ClusterArgs,
         #[command(flatten)]

@@ -18,6 +18,7 @@ use quorate_setup::backup::source::{Source, Vault};
 use quorate_setup::backup::storage::Storage;
 use quorate_state::backups::{restore_point, snapshot_info};
 use quorate_text::{clean, clean_lines};
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -119,6 +120,7 @@ pub async fn list(
     Ok(RestorePoints {
         points: points.iter().map(describe).collect(),
         snapshots: points.iter().filter_map(snapshot).collect(),
+        stored_bytes: 0,
     })
 }
 
@@ -153,6 +155,14 @@ pub async fn choose(
         return Ok(None);
     };
     let opened = open(streams, from, identity, wanted.cluster.clone()).await?;
+    let source = Source {
+        point: choose_point(streams, &opened, wanted).await?,
+        vault: Arc::clone(&opened.vault),
+    };
+    Ok(Some((Arc::new(source), opened)))
+}
+
+pub async fn choose_point(streams: &Streams, opened: &Opened, wanted: Wanted) -> Outcome<Point> {
     let is_unattended = wanted.is_unattended;
     let reading = opened.clone();
     let mut points = blocking(move || candidates(&reading, &wanted)).await?;
@@ -168,11 +178,19 @@ pub async fn choose(
             ask(streams, what, &options, is_unattended)?
         }
     };
-    let source = Source {
-        point: points.swap_remove(chosen),
-        vault: Arc::clone(&opened.vault),
-    };
-    Ok(Some((Arc::new(source), opened)))
+    Ok(points.swap_remove(chosen))
+}
+
+/// A claim's name without a namespace must fit only one of the known claims.
+pub fn full_name(name: &str, known: &BTreeSet<&String>) -> Result<String, Problem> {
+    let fits = |full: &&String| *full == name || full.split('/').nth(1) == Some(name);
+    let problem = |what| Problem::new(Code::MissingVolume, what).at(name);
+    match Vec::from_iter(known.iter().copied().filter(fits))[..] {
+        [full] => Ok(full.clone()),
+        [] => Err(problem("there is no such claim, and no backup of one")
+            .next("quorate volume list\nquorate volume backups --from LOCATION")),
+        _ => Err(problem("several namespaces have such a claim").next("write NAMESPACE/NAME")),
+    }
 }
 
 /// There is at least one. It blocks.

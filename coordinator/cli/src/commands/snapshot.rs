@@ -4,7 +4,7 @@ mod examine;
 
 use super::archives::{self, Parts};
 use super::restore_points::{self, Wanted};
-use super::{Session, download, resolve_cluster};
+use super::{Session, backup_files, download, resolve_cluster};
 use crate::args::{BackupsCommand, SnapshotCommand, SourceArgs};
 use crate::connect::{Api, Client};
 use crate::exit::Exit;
@@ -47,11 +47,14 @@ pub async fn backups(session: &Session<'_>, command: BackupsCommand) -> Outcome<
             let points = RestorePoints {
                 points: known.points,
                 snapshots: Vec::new(),
+                stored_bytes: known.stored_bytes,
             };
             show(session.streams, args.output.output, &points)
         }
         BackupsCommand::List(args) => run(session, SnapshotCommand::List(args)).await,
         BackupsCommand::Verify(args) => run(session, SnapshotCommand::Verify(args)).await,
+        BackupsCommand::Files(args) => backup_files::list(session.streams, args).await,
+        BackupsCommand::Extract(args) => backup_files::extract(session.streams, args).await,
     }
 }
 

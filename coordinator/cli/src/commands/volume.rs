@@ -40,6 +40,7 @@ pub async fn run(session: &Session<'_>, command: VolumeCommand) -> Outcome<Exit>
         }
         VolumeCommand::Backup {
             claims,
+            check,
             cluster,
             output,
         } => {
@@ -49,6 +50,7 @@ pub async fn run(session: &Session<'_>, command: VolumeCommand) -> Outcome<Exit>
             let request = BackUpVolumesRequest {
                 cluster,
                 claims: claims.clone(),
+                check,
             };
             let cluster = request.cluster.clone();
             let done = tokio::select! {

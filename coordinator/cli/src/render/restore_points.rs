@@ -15,6 +15,8 @@ pub struct RestorePoints {
     pub points: Vec<RestorePoint>,
     /// Their snapshots, in the same order.
     pub snapshots: Vec<SnapshotLine>,
+    /// What the points take at the location. It is 0 if that is unknown.
+    pub stored_bytes: u64,
 }
 
 impl Show for RestorePoints {
@@ -24,7 +26,14 @@ impl Show for RestorePoints {
                 .to_owned();
         }
         let sites = self.points.chunk_by(|a, b| a.site == b.site);
-        Vec::from_iter(sites.map(|points| of_site(points, style))).join("\n")
+        let tables = Vec::from_iter(sites.map(|points| of_site(points, style))).join("\n");
+        match self.stored_bytes {
+            0 => tables,
+            stored => format!(
+                "{tables}\nAll points take {} at the location.\n",
+                bytes(stored)
+            ),
+        }
     }
 
     fn names(&self) -> Vec<String> {
@@ -56,15 +65,18 @@ fn of_site(points: &[RestorePoint], style: &Style) -> String {
         .column("STATE", state)
         .column("SIZE", |it| bytes(it.bytes))
         .wide("CREATED AT", |it| rfc3339(it.created_unix_ms))
-        .wide("GAPS", |it| one_line(&it.gaps.join("; ")).to_string());
+        .wide("GAPS", |it| one_line(&it.gaps.join("; ")).to_string())
+        .wide("NOTES", |it| one_line(&it.notes.join("; ")));
     let newest = &points[0];
     let heading = clean(&format!("{} (site {})", site(newest), newest.site)).into_owned();
     let gaps = newest.gaps.iter();
     let gaps = gaps.map(|gap| format!("The newest point is incomplete: {}\n", one_line(gap)));
+    let notes = newest.notes.iter();
+    let notes = notes.map(|note| format!("Note on the newest point: {}\n", one_line(note)));
     format!(
         "{heading}\n{}{}",
         table.render(style),
-        String::from_iter(gaps)
+        String::from_iter(gaps.chain(notes))
     )
 }
 

@@ -182,6 +182,9 @@ fn backups(status: &BackupStatus, style: &Style) -> String {
         (time, _) => format!("newest {}", style.when(time)),
     };
     let mut line = format!("  backups: {}, {newest}", clean(&status.location));
+    if status.stored_bytes > 0 {
+        line += &format!(", {} stored", bytes(status.stored_bytes));
+    }
     if let Some(progress) = status.progress() {
         line += &format!("; {}", clean(&progress));
     }

@@ -27,7 +27,7 @@ impl StoredBackups {
     pub fn of(history: &History) -> Self {
         let mut seen = BTreeSet::new();
         let all = history.newest_first().into_iter().flat_map(Point::data);
-        let copies = all.filter(|(_, data)| seen.insert(&data.archive));
+        let copies = all.filter(|(claim, data)| seen.insert((&claim.uid, &data.id)));
         let backups = copies.map(|(claim, data)| volume_backup(claim, data, Observer::OUTSIDER));
         StoredBackups {
             backups: backups.collect(),
@@ -134,19 +134,30 @@ fn below(problems: &[Problem]) -> String {
     }
 }
 
-fn backups(backups: &[VolumeBackup], if_none: &str, style: &Style) -> String {
-    let consistency = |it: &VolumeBackup| match it.paused_ms {
-        0 => it.consistency.clone(),
-        ms => format!("{} for {:.1} s", it.consistency, ms as f64 / 1_000.0),
+fn consistency(backup: &VolumeBackup) -> String {
+    let pause = match backup.paused_ms {
+        0 => String::new(),
+        ms => format!(" for {:.1} s", ms as f64 / 1_000.0),
+    };
+    let apart = if backup.apart { ", apart" } else { "" };
+    format!("{}{pause}{apart}", backup.consistency)
+}
+
+pub(super) fn backups(backups: &[VolumeBackup], if_none: &str, style: &Style) -> String {
+    let legend = match backups.iter().any(|it| it.apart) {
+        true => "A backup that is apart is of another instant than the rest of its application.\n",
+        false => "",
     };
     Table::of(backups)
         .column("CLAIM", |it| &it.claim)
         .column("ID", |it| &it.id)
         .column("CREATED", |it| style.when(it.taken_unix_ms))
         .column("SIZE", |it| bytes(it.bytes))
+        .column("SENT", |it| bytes(it.sent_bytes))
         .column("CONSISTENCY", consistency)
         .wide("CREATED AT", |it| rfc3339(it.taken_unix_ms))
         .render_or(if_none, style)
+        + legend
 }
 
 impl Show for BackUpVolumesResponse {

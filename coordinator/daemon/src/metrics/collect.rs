@@ -57,7 +57,7 @@ pub fn collect(parts: Option<&Components>) -> Result<Registry, Problem> {
     );
     nodes(parts, &mut registry)?;
     let [tolerances, healthy, causes] = [(); 3].map(|()| Family::<Labels, Gauge>::default());
-    let [times, warnings] = [(); 2].map(|()| Family::<Labels, Gauge>::default());
+    let [times, warnings, sizes] = [(); 3].map(|()| Family::<Labels, Gauge>::default());
     for cluster in parts.engine.shared.cached_clusters() {
         let Ok((status, diagnosis)) = parts.engine.assess(&cluster.record.name) else {
             continue;
@@ -80,6 +80,8 @@ pub fn collect(parts: Option<&Components>) -> Result<Registry, Problem> {
             let seconds = backups.data_unix_ms / 1_000;
             times.get_or_create(&labels).set(seconds);
             warnings.get_or_create(&labels).set(i64::from(is_failing));
+            let stored = i64::try_from(backups.stored_bytes).unwrap_or(i64::MAX);
+            sizes.get_or_create(&labels).set(stored);
         }
     }
     registry.register(
@@ -106,6 +108,11 @@ pub fn collect(parts: Option<&Components>) -> Result<Registry, Problem> {
         "quorate_backup_failing",
         "1 if the last upload of a backup has failed, or the newest backup is overdue",
         warnings,
+    );
+    registry.register(
+        "quorate_backup_stored_bytes",
+        "Size of the cluster's restore points at the location; 0 if it is not known",
+        sizes,
     );
     volumes::register(&parts.engine.volume_lines(), &mut registry);
     let figures = parts.engine.gauges();

@@ -2,6 +2,7 @@
 
 use crate::connect::{Api, Client};
 use crate::failure::Outcome;
+use crate::render::backup_files::lost_files;
 use crate::render::count;
 use indicatif::ProgressBar;
 use quorate_planner::history::{Data, Point};
@@ -14,8 +15,11 @@ use quorate_setup::backup::secrets;
 use quorate_setup::backup::source::Source;
 use quorate_spec::{Spec, resolve};
 use quorate_state::backups::unix_ms;
+use quorate_text::clean;
 use quorate_text::units::rfc3339;
-use std::io;
+
+/// The report names so many of a claim's lost files.
+const MAX_LOST_FILES: usize = 20;
 
 /// Returns the report and, for Kubernetes, the keys with which a member is to decrypt the snapshot. It blocks.
 pub fn backup(
@@ -88,7 +92,7 @@ pub fn backup(
     report
         .holds
         .push(count(stored.artifacts.len(), "artifact", "artifacts"));
-    examine_volumes(source, &stored.spec, &mut report);
+    examine_volumes(source, &stored.spec, bar, &mut report);
     report.holds.sort();
     report.holds.dedup();
 
@@ -108,7 +112,7 @@ pub fn backup(
 }
 
 /// Downloads and decrypts the data that a restore of the point would bring back, and names the claims that would have none.
-fn examine_volumes(source: &Source, spec: &Spec, report: &mut BackupReport) {
+fn examine_volumes(source: &Source, spec: &Spec, bar: &ProgressBar, report: &mut BackupReport) {
     let point = &source.point;
     let stale_after_ms = spec
         .volume_schedule()
@@ -116,8 +120,9 @@ fn examine_volumes(source: &Source, spec: &Spec, report: &mut BackupReport) {
     for claim in &point.claims {
         let name = &claim.name;
         let failed = |what: String| {
-            let problem = incomplete(name, what);
-            problem.because(claim.failure.clone().unwrap_or_default())
+            Problem::new(Code::BackupIncomplete, what)
+                .because(claim.failure.clone().unwrap_or_default())
+                .next(format!("quorate volume backup {name}"))
         };
         let Some(data) = &claim.data else {
             match &claim.left_out {
@@ -129,17 +134,23 @@ fn examine_volumes(source: &Source, spec: &Spec, report: &mut BackupReport) {
             continue;
         };
         let time = rfc3339(unix_ms(Some(data.taken.wall)));
-        match read(source, data) {
+        bar.set_message(format!("reading the data of {}", clean(name)));
+        match read(source, data, bar) {
             Ok(()) => report
                 .holds
                 .push(format!("the data of {name}, from {time}")),
             Err(cause) => {
                 let what = format!("the data of {name} cannot be read from the backup");
-                (report.problems).push(incomplete(name, what).at(&data.archive).because(cause));
+                let problem = Problem::new(Code::BackupIncomplete, what)
+                    .at(format!("backup {}", data.id))
+                    .because(cause)
+                    .next("quorate volume backup --check");
+                report.problems.push(problem);
             }
         }
         let age_ms = point.written.wall.since(data.taken.wall);
-        if claim.is_incomplete() || stale_after_ms.is_some_and(|ms| age_ms > ms) {
+        let stands_in = claim.is_incomplete() && !data.is_damaged();
+        if stands_in || stale_after_ms.is_some_and(|ms| age_ms > ms) {
             let what = format!("the data of {name} is stale: it is from {time}");
             report.problems.push(failed(what));
         }
@@ -151,16 +162,20 @@ fn examine_volumes(source: &Source, spec: &Spec, report: &mut BackupReport) {
     }
 }
 
-fn incomplete(claim: &str, what: String) -> Problem {
-    Problem::new(Code::BackupIncomplete, what).next(format!("quorate volume backup {claim}"))
-}
-
-fn read(source: &Source, data: &Data) -> Result<(), String> {
-    let count = |archive: &mut dyn io::Read| io::copy(archive, &mut io::sink());
-    match source.vault.read_volume(&data.archive, count) {
-        Ok(size) if size == data.bytes => Ok(()),
-        Ok(_) => Err("it does not have the size that was uploaded".to_owned()),
-        Err(problem) => Err(problem.reason()),
+/// The error says why the data is not whole.
+fn read(source: &Source, data: &Data, bar: &ProgressBar) -> Result<(), String> {
+    bar.set_position(0);
+    bar.set_length(data.bytes);
+    let verified = source
+        .vault
+        .verify_volume(data, &mut |bytes| bar.inc(bytes));
+    let losses = verified.map_err(|problem| problem.reason())?;
+    if !losses.is_empty() {
+        return Err(lost_files(&losses, MAX_LOST_FILES));
+    }
+    match data.is_damaged() {
+        true => Err("one of its packs is missing or damaged, but no file has lost content".into()),
+        false => Ok(()),
     }
 }
 

@@ -164,16 +164,7 @@ fn full_names(
 ) -> Result<BTreeSet<String>, Problem> {
     let backed_up = history.points().iter().flat_map(Point::data);
     let known = BTreeSet::from_iter(backed_up.map(|(claim, _)| &claim.name).chain(existing));
-    let full_name = |name: &String| {
-        let fits = |full: &&&String| **full == name || full.split('/').nth(1) == Some(name);
-        let problem = |what| Problem::new(Code::MissingVolume, what).at(name);
-        match Vec::from_iter(known.iter().filter(fits))[..] {
-            [full] => Ok((*full).clone()),
-            [] => Err(problem("there is no such claim, and no backup of one")
-                .next("quorate volume list\nquorate volume backups --from LOCATION")),
-            _ => Err(problem("several namespaces have such a claim").next("write NAMESPACE/NAME")),
-        }
-    };
+    let full_name = |name: &String| restore_points::full_name(name, &known);
     given.iter().map(full_name).collect()
 }
 

@@ -139,6 +139,7 @@ fn assert_the_manual_dashboard_and_alerts_match(answer: &str) {
         "quorate_cluster_failing_conditions",
         "quorate_cluster_failure_tolerance",
         "quorate_backup_failing",
+        "quorate_backup_stored_bytes",
         "quorate_backup_timestamp_seconds",
         "quorate_volume_backup_timestamp_seconds",
         "quorate_volume_problem",
