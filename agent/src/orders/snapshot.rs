@@ -78,6 +78,8 @@ async fn take(
         etcd_version: status.version,
         location: String::new(),
     };
+    let interim = Duration::from_secs(order.interim_seconds.into());
+    store.mark_if_interim(&info, interim)?;
     let info = store.put(info)?;
     store.prune(kept, &order.pinned, &order.snapshot)?;
     Ok(info)

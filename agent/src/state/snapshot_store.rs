@@ -1,5 +1,7 @@
 //! Stores a cluster's snapshots on this node as `<id>.db`, with metadata in `<id>.json`. A snapshot exists only if both files do. The
 //! metadata is written first and deleted first, so a kill leaves nothing that looks complete and is not.
+//!
+//! An empty `<id>.interim` marks a snapshot that stays only until the next one, and displaces no other.
 
 use super::order_id::is_order_id;
 use crate::host::files;
@@ -8,6 +10,7 @@ use quorate_proto::v1::{Code, Problem, SnapshotInfo};
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 /// The file that is being written. One name is enough, because only one queued order runs at a time.
 const PART: &str = "part";
@@ -80,21 +83,41 @@ impl SnapshotStore {
         self.ids().iter().filter_map(|id| self.get(id)).collect()
     }
 
-    /// Keeps the newest `kept` complete snapshots and the pinned one, and removes all others and any partial files. `taken` is the newest,
-    /// so one with a later ID is from before the clock was set back.
+    /// The snapshots that are not interim, oldest first.
+    fn lasting(&self) -> Vec<SnapshotInfo> {
+        let mut lasting = self.list();
+        lasting.retain(|info| !self.interim_file(&info.id).exists());
+        lasting
+    }
+
+    /// Marks a new snapshot as interim if a lasting one was taken `within` this time of it. Call it before [`Self::put`].
+    pub fn mark_if_interim(&self, new: &SnapshotInfo, within: Duration) -> Result<(), Problem> {
+        let is_near = |old: &SnapshotInfo| {
+            Duration::from_millis(new.taken_unix_ms.abs_diff(old.taken_unix_ms)) < within
+        };
+        let marker = self.interim_file(&new.id);
+        match self.lasting().iter().any(is_near) {
+            true => files::write_atomic(&marker, &[], 0o600),
+            false => files::remove(&marker),
+        }
+    }
+
+    /// Keeps the newest `kept` lasting snapshots, the pinned one and `taken`, and removes all others and any partial files. `taken` is the
+    /// newest, so one with a later ID is from before the clock was set back.
     pub fn prune(&self, kept: usize, pinned: &str, taken: &str) -> Result<(), Problem> {
-        let mut complete = self.list();
-        complete.sort_by_key(|info| *info.id <= *taken);
-        let keep: BTreeSet<&str> = complete
+        let mut lasting = self.lasting();
+        lasting.sort_by_key(|info| *info.id <= *taken);
+        let keep: BTreeSet<&str> = lasting
             .iter()
             .rev()
             .take(kept)
             .map(|info| info.id.as_str())
             .collect();
         for id in self.ids() {
-            if !keep.contains(id.as_str()) && id != pinned {
+            if !keep.contains(id.as_str()) && id != pinned && id != taken {
                 files::remove(&self.metadata_file(&id))?;
                 files::remove(&self.database(&id))?;
+                files::remove(&self.interim_file(&id))?;
             }
         }
         files::remove(&self.part())
@@ -112,6 +135,10 @@ impl SnapshotStore {
 
     fn database(&self, id: &str) -> PathBuf {
         self.folder.join(format!("{id}.db"))
+    }
+
+    fn interim_file(&self, id: &str) -> PathBuf {
+        self.folder.join(format!("{id}.interim"))
     }
 
     fn metadata_file(&self, id: &str) -> PathBuf {
@@ -147,6 +174,32 @@ mod tests {
     fn ids(paths: &Paths) -> Vec<String> {
         let found = list(paths, CLUSTER);
         found.into_iter().map(|info| info.id).collect()
+    }
+
+    #[test]
+    fn hourly_snapshots_for_restore_points_do_not_shorten_the_history() {
+        let (_root, paths) = temp_paths();
+        let store = SnapshotStore::open(&paths, CLUSTER).unwrap();
+        let take = |hour: u32, interim_hours| {
+            fs::write(store.part(), "content").unwrap();
+            let info = SnapshotInfo {
+                id: id(hour),
+                bytes: 7,
+                taken_unix_ms: i64::from(hour) * 3_600_000,
+                ..SnapshotInfo::default()
+            };
+            let within = Duration::from_hours(interim_hours);
+            store.mark_if_interim(&info, within).unwrap();
+            store.put(info).unwrap();
+            store.prune(3, "", &id(hour)).unwrap();
+        };
+        (1..=21).for_each(|hour| take(hour, 6));
+        assert_eq!(ids(&paths), [7, 13, 19, 21].map(id));
+        // A person asks for this one.
+        take(22, 0);
+        assert_eq!(fs::read_dir(&store.folder).unwrap().count(), 6);
+        (23..=24).for_each(|hour| take(hour, 6));
+        assert_eq!(ids(&paths), [13, 19, 22, 24].map(id));
     }
 
     #[test]

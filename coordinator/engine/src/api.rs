@@ -241,7 +241,7 @@ impl Engine {
         caller: &str,
         request: CreateSnapshotRequest,
     ) -> Result<CreateSnapshotResponse, Problem> {
-        snapshots::create(&self.shared, caller, &request).await
+        snapshots::create(&self.shared, caller, &request, snapshots::Purpose::History).await
     }
 
     /// Tells the node to send the snapshot under this transfer ID, and waits until it has been sent.

@@ -5,7 +5,7 @@
 //! second site can change their order.
 //!
 //! - `point` is the record, and `sites` tells the sites of a location apart.
-//! - [`schedule`] says when a point is due, and what it has. [`retention`] says which are deleted.
+//! - [`schedule`] says when a point is due, and what it has. [`retention`] says which are deleted, and `thinning` which of them go early.
 //! - [`choice`] says which point a restore means, and [`age`] how old its data is.
 
 pub mod age;
@@ -16,6 +16,7 @@ pub mod schedule;
 mod sites;
 #[cfg(test)]
 mod tests;
+mod thinning;
 
 pub use point::*;
 pub use sites::*;

@@ -252,11 +252,14 @@ mod tests {
                 "{{name: c, distribution: kubeadm, version: v1.33.4, nodes: [{node}], backups: {backups}}}"
             );
             let spec = crate::resolve::resolve(&text, &BTreeMap::new(), &|_| None).unwrap();
-            spec.volume_schedule().map(|it| it.every_seconds)
+            spec.volume_schedule()
+                .map(|it| (it.every_seconds, it.is_thinned))
         };
-        assert_eq!(every(""), Some(DAY));
-        assert_eq!(every(", volumes: true"), Some(DAY));
-        assert_eq!(every(", volumes: {every: 1h}"), Some(3_600));
+        assert_eq!(every(""), Some((3_600, true)));
+        assert_eq!(every(", volumes: true"), Some((3_600, true)));
+        assert_eq!(every(", volumes: {maxPause: 5s}"), Some((3_600, true)));
+        assert_eq!(every(", volumes: {every: 1h}"), Some((3_600, false)));
+        assert_eq!(every(", volumes: {every: 24h}"), Some((DAY, false)));
         assert_eq!(every(", volumes: false"), None);
     }
 

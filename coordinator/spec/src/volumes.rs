@@ -9,6 +9,10 @@ use std::path::{Component, Path};
 
 const DEFAULT_KEEP_SECONDS: u32 = 7 * DAY;
 pub const DEFAULT_PAUSE_SECONDS: u32 = 10;
+/// In a request, this word removes `every` from the file.
+pub const DEFAULT_INTERVAL: &str = "default";
+/// Data ages from the start of its backup, and a first backup or a large change can take hours.
+const DEFAULT_STALE_SECONDS: u32 = 6 * HOUR;
 /// What is lost at a reboot, what a reset or a purge empties, and what the agent's sandbox hides.
 const UNFIT_DIRECTORIES: [&str; 12] = [
     "/dev",
@@ -46,14 +50,29 @@ impl Default for LocalVolumes {
 pub struct VolumeBackups {
     pub every_seconds: u32,
     pub max_pause_seconds: u32,
+    /// The file names no interval, so older restore points are thinned out.
+    #[serde(default, skip_serializing_if = "quorate_proto::is_default")]
+    pub is_thinned: bool,
 }
 
 impl Default for VolumeBackups {
     fn default() -> Self {
         VolumeBackups {
-            every_seconds: 24 * HOUR,
+            every_seconds: HOUR,
             max_pause_seconds: DEFAULT_PAUSE_SECONDS,
+            is_thinned: true,
         }
+    }
+}
+
+impl VolumeBackups {
+    /// The age from which the newest backup is overdue.
+    pub fn stale_after_ms(&self) -> u64 {
+        let seconds = match self.is_thinned {
+            true => DEFAULT_STALE_SECONDS,
+            false => 2 * self.every_seconds,
+        };
+        1_000 * u64::from(seconds)
     }
 }
 
@@ -114,6 +133,7 @@ pub fn backups(
         every_seconds: (section.every.as_deref()).map_or(Ok(default.every_seconds), every)?,
         max_pause_seconds: (section.max_pause.as_deref())
             .map_or(Ok(default.max_pause_seconds), pause)?,
+        is_thinned: section.every.is_none(),
     }))
 }
 
@@ -146,6 +166,21 @@ mod tests {
             keep_seconds: HOUR,
         };
         assert_eq!(chosen, Ok(Some(expected)));
+    }
+
+    #[test]
+    fn an_interval_in_the_file_keeps_its_stored_form_and_its_limit() {
+        let stored = r#"{"every_seconds":3600,"max_pause_seconds":10}"#;
+        let section = quorate_proto::yaml::from_str("every: 1h").unwrap();
+        let chosen = backups(Some(&file::Switch::Settings(section)), true);
+        let chosen = chosen.unwrap().unwrap();
+        assert_eq!(serde_json::to_string(&chosen).unwrap(), stored);
+        assert_eq!(
+            chosen,
+            serde_json::from_str::<VolumeBackups>(stored).unwrap()
+        );
+        assert_eq!(chosen.stale_after_ms(), 2 * 3_600_000);
+        assert_eq!(VolumeBackups::default().stale_after_ms(), 6 * 3_600_000);
     }
 
     #[test]

@@ -13,7 +13,7 @@ fn order(number: u32, keep: u32) -> TakeSnapshot {
     TakeSnapshot {
         snapshot: order_id(number),
         keep,
-        pinned: String::new(),
+        ..TakeSnapshot::default()
     }
 }
 

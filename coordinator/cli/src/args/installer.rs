@@ -147,7 +147,7 @@ pub struct ApplicationBackupsArgs {
     /// s3://BUCKET/PREFIX, or a directory on the coordinator's machine; a bucket needs the AWS_ variables
     #[arg(value_name = "LOCATION")]
     pub location: String,
-    /// How often the data is backed up [default: as before, or 24h]
+    /// How often the data is backed up; `default` is hourly, and thins out older points [default: as before]
     #[arg(long, value_name = "TIME")]
     pub every: Option<String>,
     /// The directory is on this machine, and something else copies it away

@@ -88,7 +88,8 @@ impl Application {
         let schedule = cluster.spec.volume_schedule();
         let mut shown = ApplicationBackups {
             location: location.to_string(),
-            every_seconds: schedule.map_or(0, |schedule| schedule.every_seconds),
+            every_seconds: schedule.as_ref().map_or(0, |it| it.every_seconds),
+            is_thinned: schedule.is_some_and(|it| it.is_thinned),
             newest_unix_ms: status.data_unix_ms,
             progress: status.progress().unwrap_or_default(),
             copied_elsewhere: settings.copied_elsewhere,
@@ -144,7 +145,9 @@ fn section(
         }
     };
     let mut volumes = volumes.and_then(|it| it.settings()).unwrap_or_default();
-    volumes.every = given(&request.every).or(volumes.every);
+    if let Some(every) = given(&request.every) {
+        volumes.every = Some(every).filter(|every| every != volumes::DEFAULT_INTERVAL);
+    }
     Ok(file::Backups {
         location: request.location.trim().to_owned(),
         recipients,

@@ -189,7 +189,7 @@ impl Cluster for Contents {
             cluster: record.name.clone(),
         };
         let engine = &self.target.sources.engine;
-        let taken = self.wait(engine.create_snapshot(&self.who, request))?;
+        let taken = self.wait(engine.snapshot_for_point(&self.who, request))?;
         let mut lines = taken.snapshots.iter();
         let held = lines.find_map(|line| held_snapshot(&record, line));
         held.ok_or_else(|| Problem::internal("no member has the new snapshot"))

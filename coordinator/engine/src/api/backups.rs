@@ -3,7 +3,8 @@
 use super::Engine;
 use crate::agents::AgentState;
 use crate::execute::orders::{self, RESTORE_SECONDS};
-use crate::execute::{query, snapshots};
+use crate::execute::query;
+use crate::execute::snapshots::{self, Purpose};
 use crate::shared::Shared;
 use prost::Message;
 use quorate_planner::backups::Coverage;
@@ -129,6 +130,7 @@ impl Engine {
         let backups = spec.backups.as_ref();
         Facts {
             keep_ms: backups.map_or(u64::MAX, |it| ms(it.keep_seconds)),
+            is_thinned: spec.volume_schedule().is_some_and(|it| it.is_thinned),
             recipients: String::from_iter(backups.map(|it| digest(&it.recipients))),
             data_every_ms: spec.volume_schedule().map(|it| ms(it.every_seconds)),
             snapshot_every_ms: spec.snapshots.every_seconds.map(ms),
@@ -141,6 +143,15 @@ impl Engine {
             endpoint: endpoint(record),
             ..Facts::default()
         }
+    }
+
+    /// Takes the snapshot of a restore point. It does not shorten the members' own history of snapshots.
+    pub async fn snapshot_for_point(
+        &self,
+        caller: &str,
+        request: CreateSnapshotRequest,
+    ) -> Result<CreateSnapshotResponse, Problem> {
+        snapshots::create(&self.shared, caller, &request, Purpose::RestorePoint).await
     }
 
     /// Whether the cluster has been formed or restored here, and a connected machine holds a part of it.

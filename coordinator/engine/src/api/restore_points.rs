@@ -113,17 +113,18 @@ fn overdue(record: &ClusterRecord, status: &BackupStatus, now: Time) -> Option<S
     if status.data_unix_ms == 0 {
         return Some("some of the data has no backup yet".to_owned());
     }
-    let age_if_stale = |taken_unix_ms: i64, every_seconds: u32| {
+    let age_if_stale = |taken_unix_ms: i64, stale_after_ms: u64| {
         let age_ms = now.since(Time(taken_unix_ms.unsigned_abs()));
-        let is_stale = age_ms > 2_000 * u64::from(every_seconds);
+        let is_stale = age_ms > stale_after_ms;
         (is_stale && record.active.shutdown().is_none())
             .then(|| duration(Duration::from_millis(age_ms)))
     };
     let of_snapshots = record.spec.snapshots.every_seconds;
-    let of_cluster = of_snapshots.and_then(|every| age_if_stale(newest.taken_unix_ms, every));
+    let of_cluster =
+        of_snapshots.and_then(|every| age_if_stale(newest.taken_unix_ms, 2_000 * u64::from(every)));
     let has_older_data = status.data_unix_ms < newest.taken_unix_ms;
     let schedule = record.spec.volume_schedule().filter(|_| has_older_data);
-    let of_data = schedule.and_then(|it| age_if_stale(status.data_unix_ms, it.every_seconds));
+    let of_data = schedule.and_then(|it| age_if_stale(status.data_unix_ms, it.stale_after_ms()));
     let age = of_data.or(of_cluster)?;
     Some(format!("the newest backup is {age} old"))
 }

@@ -1,7 +1,7 @@
 //! Takes etcd snapshots on a schedule. Recent requests are kept in memory, because a new snapshot shows only in the
 //! member's next report.
 
-use crate::execute::snapshots::{self, MemberView, due, take};
+use crate::execute::snapshots::{self, MemberView, Purpose, due, take};
 use crate::shared::Shared;
 use quorate_planner::unattended::Work;
 use quorate_proto::v1::{Problem, SnapshotInfo};
@@ -64,7 +64,7 @@ pub async fn run(shared: Arc<Shared>) {
             let shared = Arc::clone(&shared);
             let snapshot = shared.new_id().to_string();
             tasks.spawn(async move {
-                let results = take(&shared, &record, &snapshot, nodes).await;
+                let results = take(&shared, &record, &snapshot, nodes, Purpose::History).await;
                 (record.name.clone(), results)
             });
         }

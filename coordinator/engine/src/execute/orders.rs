@@ -12,6 +12,7 @@ pub mod storage;
 pub mod update;
 pub mod volumes;
 
+use crate::execute::snapshots::Purpose;
 use crate::observe::View;
 use crate::observe::endpoint::servers_behind_target;
 use crate::shared::Shared;
@@ -42,12 +43,17 @@ pub struct OrderBuilder<'a> {
     facts: &'a Facts,
 }
 
-pub fn take_snapshot(record: &ClusterRecord, snapshot: String) -> Action {
+pub fn take_snapshot(record: &ClusterRecord, snapshot: String, purpose: Purpose) -> Action {
     let pinned = record.update.snapshot.as_ref();
+    let interim_seconds = match purpose {
+        Purpose::History => 0,
+        Purpose::RestorePoint => record.spec.snapshots.every_seconds.unwrap_or(u32::MAX),
+    };
     Action::TakeSnapshot(TakeSnapshot {
         snapshot,
         keep: record.spec.snapshots.keep,
         pinned: pinned.map(|it| it.1.clone()).unwrap_or_default(),
+        interim_seconds,
     })
 }
 
@@ -245,9 +251,11 @@ impl<'a> OrderBuilder<'a> {
             Step::Adopt { node } => self.adopt(node)?,
             Step::WriteFiles { node } => Action::WriteFiles(self.files(node)?),
             Step::PrepareUpdate { node } => self.prepare_update(node)?,
-            Step::TakeSnapshot { .. } => {
-                take_snapshot(self.record, self.shared.new_id().to_string())
-            }
+            Step::TakeSnapshot { .. } => take_snapshot(
+                self.record,
+                self.shared.new_id().to_string(),
+                Purpose::History,
+            ),
             Step::UpdateEtcd { .. } => self.update_etcd()?,
             Step::UpdateControlPlane { node } => self.update_control_plane(node)?,
             Step::UpdateCluster { .. } => self.update_cluster(),

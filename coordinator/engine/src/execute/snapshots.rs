@@ -22,6 +22,15 @@ const TAKE_SECONDS: u32 = 420;
 /// Enough to send that database at 20 Mbit/s.
 pub const SEND_SECONDS: u32 = 3_600;
 
+/// Why a snapshot is taken.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Purpose {
+    /// It is one of those that `snapshots.keep` counts.
+    History,
+    /// It joins the history only if a snapshot is due there. Otherwise it stays until the next one.
+    RestorePoint,
+}
+
 /// One member, as its last report shows it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct MemberView {
@@ -94,11 +103,12 @@ pub async fn take(
     record: &ClusterRecord,
     snapshot: &str,
     nodes: Vec<String>,
+    purpose: Purpose,
 ) -> Vec<(String, Result<SnapshotInfo, Problem>)> {
     let mut tasks = JoinSet::new();
 
     for node in nodes {
-        let action = orders::take_snapshot(record, snapshot.to_owned());
+        let action = orders::take_snapshot(record, snapshot.to_owned(), purpose);
         let order = orders::standalone(shared, record, &node, TAKE_SECONDS, action);
         let shared = Arc::clone(shared);
         tasks.spawn(async move {
@@ -136,6 +146,7 @@ pub async fn create(
     shared: &Arc<Shared>,
     caller: &str,
     request: &CreateSnapshotRequest,
+    purpose: Purpose,
 ) -> Result<CreateSnapshotResponse, Problem> {
     let name = &request.cluster;
     let record = shared.cluster_entry(name)?.value;
@@ -159,7 +170,7 @@ pub async fn create(
     while answer.snapshots.len() < COPIES && !left.is_empty() {
         let nodes = choose(left.iter().collect(), COPIES - answer.snapshots.len());
         left.retain(|it| !nodes.contains(&it.node));
-        for (node, result) in take(shared, &record, &snapshot, nodes).await {
+        for (node, result) in take(shared, &record, &snapshot, nodes, purpose).await {
             match result {
                 Ok(info) => answer.snapshots.push(line(&record, &node, info, true)),
                 Err(problem) => answer.problems.push(problem.at(node)),

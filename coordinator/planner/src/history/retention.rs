@@ -1,24 +1,30 @@
 //! Which files a site deletes. Ages are lower bounds, so a clock that jumps deletes nothing.
 
-use super::{Consistency, History, Point, Site};
+use super::schedule::Facts;
+use super::{Consistency, History, Point, Site, thinning};
 use crate::model::{ClaimUid, Reading};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// So many points, and so many copies of each claim, stay whatever their age.
 const ALWAYS_KEPT: usize = 3;
 
-/// The files of the points whose time is up, as far as no other point needs them. They are the site's own, or those of a predecessor that
-/// has been silent for all of `keep_ms`.
+/// The files of the points whose time is up or that are thinned out, as far as no other point needs them. They are the site's own, or those
+/// of a predecessor that has been silent for all of `keep_ms`. A predecessor's points are never thinned out.
 pub fn expired<'a>(
     history: &'a History,
     site: &Site,
-    keep_ms: u64,
+    facts: &Facts,
     now: Reading,
 ) -> BTreeSet<&'a String> {
     let line = line(history, site);
-    let is_old = |at: usize| replaced_for_ms(history, site, &line[at..], now) > keep_ms;
+    let is_old = |at: usize| replaced_for_ms(history, site, &line[at..], now) > facts.keep_ms;
     let protected = protected(&line, is_old);
-    let is_expired = |at: &usize| !protected.contains(at) && is_old(*at);
+    let surplus = match facts.is_thinned {
+        true => thinning::surplus(history.of_site(&site.id), now),
+        false => BTreeSet::new(),
+    };
+    let is_surplus = |point: &Point| point.site.id == site.id && surplus.contains(&point.id);
+    let is_expired = |at: &usize| !protected.contains(at) && (is_old(*at) || is_surplus(line[*at]));
     let expired = Vec::from_iter((0..line.len()).filter(is_expired).map(|at| line[at]));
 
     let ids = BTreeSet::from_iter(expired.iter().map(|point| (&point.site.id, &point.id)));

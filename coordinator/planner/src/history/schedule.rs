@@ -10,7 +10,7 @@ use std::ops::RangeInclusive;
 const MINUTE_MS: u64 = 60_000;
 /// A changed cluster is backed up once its newest point is this old, which limits what a series of changes costs.
 const AFTER_CHANGE_MS: u64 = 60 * MINUTE_MS;
-/// So many points within [`AFTER_CHANGE_MS`] are taken for new claims. Each displaces an older snapshot on the members.
+/// So many points within [`AFTER_CHANGE_MS`] are taken for new claims. Each needs a snapshot and its upload.
 const MAX_EARLY_POINTS: usize = 3;
 /// The members' own schedule has this long to bring a snapshot that is due.
 const SNAPSHOT_GRACE_MS: u64 = 10 * MINUTE_MS;
@@ -25,6 +25,8 @@ const DATA_RETRY_MS: RangeInclusive<u64> = 2 * MINUTE_MS..=360 * MINUTE_MS;
 #[derive(Clone, Debug, Default)]
 pub struct Facts {
     pub keep_ms: u64,
+    /// Older points are thinned out before `keep_ms` is over.
+    pub is_thinned: bool,
     /// A digest of the public keys.
     pub recipients: String,
     /// `None` if the cluster file leaves the data out.

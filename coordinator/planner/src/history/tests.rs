@@ -36,7 +36,7 @@ fn point(site: &str, day: u64, claims: &str) -> Point {
         data: Some(Data {
             id: format!("{id}{uid}"),
             site: site.into(),
-            archive: format!("{id}{uid}"),
+            content: Content::Archive(format!("{id}{uid}")),
             taken: at(day * DAY),
             consistency: Consistency::Paused,
             ..Data::default()
@@ -75,7 +75,11 @@ fn succeeding(earlier: &History, day: u64, mut points: Vec<Point>) -> Vec<Point>
 
 fn expired(history: &History, site: &str, now: Reading) -> String {
     let site = Schedule::default().site(history, &identity(site), at(0));
-    let files = retention::expired(history, &site, 14 * DAY, now);
+    let facts = Facts {
+        keep_ms: 14 * DAY,
+        ..Facts::default()
+    };
+    let files = retention::expired(history, &site, &facts, now);
     Vec::from_iter(files.into_iter().cloned()).join(" ")
 }
 
@@ -139,6 +143,120 @@ fn an_upgraded_cluster_continues_the_retention_of_its_earlier_backups() {
     let both = history(succeeding(&earlier, 12, days("b", [12], "")));
     assert_eq!(expired(&both, "b", at(16 * DAY)), "");
     assert_eq!(expired(&both, "b", at(17 * DAY)), "c1");
+}
+
+/// The point of this hour at the site `a`, with new data of the claim `x`.
+fn hourly(hour: u64) -> Point {
+    Point {
+        taken: at(hour * HOUR),
+        written: at(hour * HOUR),
+        ..point("a", hour, "x")
+    }
+}
+
+/// Deletes the points that the site `a` gives up.
+fn thin(history: &mut History, now: Reading) {
+    let site = Schedule::default().site(history, &identity("a"), now);
+    let facts = Facts {
+        keep_ms: 14 * DAY,
+        is_thinned: true,
+        ..Facts::default()
+    };
+    let files = retention::expired(history, &site, &facts, now);
+    let gone = Vec::from_iter(files.into_iter().cloned());
+    history.edit(|points| points.retain(|point| !gone.contains(&point.id)));
+}
+
+fn numbers(history: &History) -> Vec<u64> {
+    history.points().iter().map(|point| point.number).collect()
+}
+
+/// The hours before `end` whose points are left after ten days.
+fn left_before(end: u64, change: impl Fn(&mut Point)) -> Vec<u64> {
+    let mut points = Vec::from_iter((0..240).map(hourly));
+    points.iter_mut().for_each(change);
+    let mut history = history(points);
+    thin(&mut history, at(10 * DAY));
+    let mut left = numbers(&history);
+    left.retain(|hour| *hour < end);
+    left
+}
+
+#[test]
+fn hourly_points_thin_out_to_one_in_six_hours_and_then_one_a_day() {
+    let expected = [23, 47, 71].into_iter().chain((77..192).step_by(6));
+    let expected = Vec::from_iter(expected.chain(192..240));
+    assert_eq!(left_before(240, |_| {}), expected);
+}
+
+#[test]
+fn nothing_is_thinned_with_an_interval_in_the_file_or_after_a_jump_of_the_clock() {
+    let mut history = history((0..40).map(hourly));
+    assert_eq!(expired(&history, "a", at(10 * DAY)), "");
+    let jumped = Reading {
+        wall: Time(900 * DAY),
+        ..at(40 * HOUR)
+    };
+    thin(&mut history, jumped);
+    assert_eq!(history.points().len(), 40);
+}
+
+#[test]
+fn thinning_keeps_the_same_points_however_often_it_runs() {
+    let irregular = |hour: u64| {
+        let mut point = hourly(hour);
+        point.claims_unknown = hour % 7 > 3 || (30..60).contains(&hour);
+        point.addons = (hour / 50).to_string();
+        point
+    };
+    let mut often = History::default();
+    for hour in 0..300 {
+        often.edit(|points| points.push(irregular(hour)));
+        thin(&mut often, at(hour * HOUR));
+    }
+    let mut once = history((0..300).map(irregular));
+    thin(&mut once, at(299 * HOUR));
+    assert_eq!(numbers(&often), numbers(&once));
+}
+
+#[test]
+fn thinning_prefers_a_complete_point() {
+    let fail = |point: &mut Point| point.claims_unknown = (10..48).contains(&point.number);
+    assert_eq!(left_before(48, fail), [9, 47]);
+}
+
+#[test]
+fn thinning_spares_the_last_points_before_an_update_or_a_deletion() {
+    let update_and_return = |point: &mut Point| {
+        point.addons = (5..9).contains(&point.number).to_string();
+        point.claims_unknown = point.number == 4;
+    };
+    assert_eq!(left_before(24, update_and_return), [3, 4, 8, 23]);
+    let upgrade = |point: &mut Point| {
+        point.application.get_or_insert_default().version = (point.number > 6).to_string();
+    };
+    assert_eq!(left_before(24, upgrade), [6, 23]);
+    let delete = |deleted: &mut Point| {
+        if deleted.number <= 12 {
+            deleted
+                .claims
+                .extend(point("a", deleted.number, "y").claims);
+        }
+    };
+    assert_eq!(left_before(24, delete), [10, 11, 12, 23]);
+}
+
+#[test]
+fn the_points_of_a_predecessor_are_not_thinned() {
+    let of_0_5_0 = |hour: u64| Point {
+        written: at(hour * HOUR),
+        ..point("c", hour, "")
+    };
+    let earlier = history((0..24).map(of_0_5_0));
+    let mut both = history(succeeding(&earlier, 1, (24..240).map(hourly).collect()));
+    thin(&mut both, at(10 * DAY));
+    assert_eq!(both.of_site("c").len(), 24);
+    assert_eq!(both.of_site("a")[0].number, 47);
 }
 
 fn chosen(history: &History, key_opens: &str) -> Choice<String> {

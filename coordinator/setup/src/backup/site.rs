@@ -280,7 +280,7 @@ impl Site {
         let unused = tidied.flat_map(|(_, contents)| contents).filter(|file| {
             !used.contains(file) && (loose == Loose::Delete || !file.contains(ARTIFACTS))
         });
-        let expired = retention::expired(&history, site, facts.keep_ms, now);
+        let expired = retention::expired(&history, site, facts, now);
         let mut doomed = Vec::from_iter(expired.into_iter().chain(unused).cloned());
         // A point that is listed has all of its files.
         doomed.sort_by_key(|file| !file.ends_with(".json"));

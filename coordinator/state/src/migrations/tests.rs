@@ -184,3 +184,20 @@ async fn the_copy_of_an_applications_data_becomes_one_of_the_steps() {
         }
     }
 }
+
+#[tokio::test]
+async fn volume_backups_become_hourly_unless_the_file_names_an_interval() {
+    let daily = json!({"every_seconds": 86_400, "max_pause_seconds": 5});
+    let hourly = json!({"every_seconds": 3_600, "max_pause_seconds": 5, "is_thinned": true});
+    for (volumes, expected) in [("{maxPause: 5s}", &hourly), ("{every: 24h}", &daily)] {
+        let cluster = json!({"name": "c", "spec": {"volume_backups": daily}});
+        let backups = format!("{{location: /a, recipient: age1, volumes: {volumes}}}");
+        let file = format!("{{name: c, distribution: kubeadm, nodes: [], backups: {backups}}}");
+        let records = [
+            (Key::cluster("c"), cluster),
+            (Key::source("c"), json!(file)),
+        ];
+        let migrated = first_migrated(&records).await;
+        assert_eq!(migrated["spec"]["volume_backups"], *expected, "{volumes}");
+    }
+}

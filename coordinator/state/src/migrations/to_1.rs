@@ -2,6 +2,7 @@
 
 mod application_change;
 mod documents;
+mod volume_backups;
 
 use quorate_store::{AuditRecord, Copy, Key, Kind, Prefix, StoreError};
 use serde_json::{Value, json};
@@ -15,6 +16,9 @@ pub fn migrate(records: &mut Copy) -> Result<(), StoreError> {
     })?;
     records.edit(Kind::Cluster, |_, cluster| begin_adoption(cluster, &old))?;
     records.edit(Kind::Cluster, |_, cluster| documents::of_cluster(cluster))?;
+    records.edit(Kind::Cluster, |_, cluster| {
+        volume_backups::follow_the_default(cluster, &old)
+    })?;
     records.edit(Kind::Node, |_, node| copy_placement(node, &old))?;
     records.edit(Kind::Meta, |name, record| match name {
         "application-change" => application_change::list_the_copy(record),

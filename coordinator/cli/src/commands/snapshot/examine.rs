@@ -114,9 +114,7 @@ pub fn backup(
 /// Downloads and decrypts the data that a restore of the point would bring back, and names the claims that would have none.
 fn examine_volumes(source: &Source, spec: &Spec, bar: &ProgressBar, report: &mut BackupReport) {
     let point = &source.point;
-    let stale_after_ms = spec
-        .volume_schedule()
-        .map(|it| 2_000 * u64::from(it.every_seconds));
+    let stale_after_ms = spec.volume_schedule().map(|it| it.stale_after_ms());
     for claim in &point.claims {
         let name = &claim.name;
         let failed = |what: String| {

@@ -157,7 +157,7 @@ async fn backups_need_a_key_and_a_writable_location_and_keep_the_key_for_good() 
     assert_eq!(status.version, "2.0.0");
     let shown = status.backups.unwrap();
     assert_eq!(Path::new(&shown.location), second.path());
-    assert_eq!(shown.every_seconds, 24 * 3_600);
+    assert_eq!((shown.every_seconds, shown.is_thinned), (3_600, true));
     let stored = cluster_record(&site.app.engine).spec.backups.unwrap();
     assert_eq!(stored.recipients, [recipient]);
 }

@@ -11,6 +11,7 @@ use axum::extract::Form;
 use axum::response::{IntoResponse, Redirect, Response};
 use quorate_proto::v1::*;
 use quorate_setup::backup::key;
+use quorate_spec::volumes::DEFAULT_INTERVAL;
 use quorate_text::units::duration;
 use std::time::Duration;
 
@@ -20,8 +21,7 @@ const RECIPIENT_HEADER: &str = "x-recipient";
 /// A refusal comes sooner. The backup continues without the browser, and the page shows its progress and its result.
 const AWAITED_FOR: Duration = Duration::from_secs(1);
 const HOUR: u32 = 3_600;
-const DEFAULT_INTERVAL: u32 = 24 * HOUR;
-const INTERVALS: [u32; 4] = [HOUR, 6 * HOUR, DEFAULT_INTERVAL, 7 * 24 * HOUR];
+const INTERVALS: [u32; 4] = [HOUR, 6 * HOUR, 24 * HOUR, 7 * 24 * HOUR];
 
 #[derive(Template)]
 #[template(path = "application/backups.html")]
@@ -33,16 +33,23 @@ struct Backups {
 }
 
 impl Backups {
-    /// The seconds and the label of each choice, and whether it is the present one.
-    fn intervals(&self) -> Vec<(u32, String, bool)> {
+    /// The value and the label of each choice, and whether it is the present one.
+    fn intervals(&self) -> Vec<(String, String, bool)> {
         let saved = Some(self.saved.every_seconds).filter(|seconds| *seconds > 0);
-        let present = saved.unwrap_or(DEFAULT_INTERVAL);
-        let all = std::collections::BTreeSet::from_iter(INTERVALS.into_iter().chain([present]));
+        let chosen = saved.filter(|_| !self.saved.is_thinned);
+        let default = (
+            DEFAULT_INTERVAL.to_owned(),
+            "hour, and thin out older points".to_owned(),
+            chosen.is_none(),
+        );
         let choice = |seconds: u32| {
-            let label = duration(Duration::from_secs(seconds.into()));
-            (seconds, label, seconds == present)
+            let interval = duration(Duration::from_secs(seconds.into()));
+            let label = format!("{interval}, and keep every point");
+            (format!("{seconds}s"), label, chosen == Some(seconds))
         };
-        all.into_iter().map(choice).collect()
+        let all = std::collections::BTreeSet::from_iter(INTERVALS.into_iter().chain(chosen));
+        let others = all.into_iter().map(choice);
+        std::iter::once(default).chain(others).collect()
     }
 }
 

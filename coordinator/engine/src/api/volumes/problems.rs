@@ -174,7 +174,7 @@ fn of_backups(volumes: &Volumes<'_>, claim: &Claim) -> Option<Problem> {
         Some(0) => format!("the age of the backup of {name} is unknown, because a clock was wrong"),
         Some(taken_ms) => {
             let age_ms = volumes.cx.now.0.saturating_sub(taken_ms.unsigned_abs());
-            let is_stale = age_ms > 2_000 * u64::from(schedule.every_seconds);
+            let is_stale = age_ms > schedule.stale_after_ms();
             let age = duration(Duration::from_millis(age_ms));
             is_stale.then(|| format!("the newest backup of {name} is {age} old"))?
         }

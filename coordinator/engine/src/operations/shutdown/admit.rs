@@ -41,7 +41,13 @@ pub async fn begin(
         let request = CreateSnapshotRequest {
             cluster: record.name.clone(),
         };
-        let saved = snapshots::create(shared, admission.caller, &request).await;
+        let saved = snapshots::create(
+            shared,
+            admission.caller,
+            &request,
+            snapshots::Purpose::History,
+        )
+        .await;
         saved.map_err(snapshot_failed)?;
     }
     let wanted = proposal.wanted;
