@@ -1,7 +1,7 @@
 //! A vendor's installer, licences and application from 0.4.0 and later keep working, at each stage of a change.
 
 use crate::coordinator::Coordinator;
-use crate::outputs::{STARTUP, resembles};
+use crate::outputs::{DAILY_BACKUPS, STARTUP, resembles};
 use crate::release::{Release, V0_4, V0_5, contains, json, name, program, run};
 use anyhow::{Context, Result, ensure};
 use quorate_installer::deployment::{Attachments, Deployment};
@@ -75,7 +75,7 @@ fn each_stage_of_a_change_is_shown_as_it_was() -> Result<()> {
             let mut old = json(&coordinator.release.path(recorded))?;
             keep_stored_fields(&mut old);
             // Without a change, the state is the health that the agents report.
-            let changing = [r#".state="ready""#];
+            let changing = [r#".state="ready""#, DAILY_BACKUPS];
             eventually(STARTUP, &stage, || {
                 let new = status(&coordinator)?;
                 resembles(&old, &new, "", &changing)?;

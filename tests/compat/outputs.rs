@@ -10,6 +10,8 @@ use std::fs;
 use std::time::Duration;
 
 pub const STARTUP: Duration = Duration::from_secs(10);
+/// The application of 0.5.0 has the default interval, which is now an hour.
+pub const DAILY_BACKUPS: &str = ".backups.every_seconds=86400";
 
 /// The coordinators of 0.3.0 and later ran on a node, and some had a directory for the backups. That of the test has neither.
 const OF_THE_MACHINE: [(&str, &str); 9] = [
@@ -115,6 +117,7 @@ fn the_old_state_gives_the_same_outputs() -> Result<()> {
             ".version",
             ".quorate_version",
             r#".tokens.state="live""#,
+            DAILY_BACKUPS,
         ];
         replay(&coordinator, "stored", &changing)?;
 

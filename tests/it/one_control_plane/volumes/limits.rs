@@ -37,7 +37,7 @@ pub fn a_pause_that_cannot_fit_fails_the_backup(fleet: &Fleet) -> Result<()> {
     let text = fleet.applied()?;
     let before = containers(fleet)?;
     fleet.apply(
-        &edit(&text, "every: 24h", "every: 24h, maxPause: 1s")?,
+        &edit(&text, "backups: {", "backups: {volumes: {maxPause: 1s}, ")?,
         FORM,
     )?;
     let busy = "dd if=/dev/zero of=/data/busy bs=1M count=4096
