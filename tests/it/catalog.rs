@@ -53,7 +53,7 @@ pub fn tests() -> Vec<Test> {
         Full,     16, 1, one_control_plane::upgrade_packages::a_patch_release_and_back_without_a_drain;
         Full,      6, 1, one_control_plane::upgrade_packages::debians_containerd_stays_until_the_file_asks_for_the_pinned_one;
         Full,     35, 3, one_control_plane::stateful::a_database_on_ceph_survives_the_loss_of_its_node;
-        Full,     35, 3, one_control_plane::volumes::backups_are_measured;
+        Full,     12, 1, one_control_plane::incremental::backups_send_only_what_has_changed;
         Full,     22, 3, one_control_plane::volumes::data_outlives_machines_and_the_site;
         Full,      9, 1, one_control_plane::adoption_faults::a_neglected_cluster_is_adopted_and_mended;
         Full,      9, 1, one_control_plane::adoption_faults::a_new_coordinator_reads_back_load_balancers_labels_and_proxies;

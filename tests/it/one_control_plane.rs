@@ -7,6 +7,7 @@ pub mod closed_network;
 pub mod cloud_controller;
 pub mod console;
 pub mod fresh_machines;
+pub mod incremental;
 pub mod installer;
 pub mod keys;
 pub mod ordinary_machines;

@@ -144,6 +144,11 @@ pub fn weed() -> Result<PathBuf> {
     program("weed", "seaweedfs=4.18")
 }
 
+/// The backup program with which the benchmark compares.
+pub fn restic() -> Result<PathBuf> {
+    program("restic", "restic=0.18.1")
+}
+
 pub fn cargo_deny() -> Result<PathBuf> {
     program("cargo-deny", "cargo-deny=0.19.0")
 }

@@ -105,6 +105,7 @@ fn download() -> Result<()> {
         "haproxy",
         "keepalived",
         "ufw",
+        "zstd",
     ];
     let single = single.into_iter().map(|name| vec![name]);
     for names in single.chain(Internet::packages()) {

@@ -5,6 +5,7 @@
 
 pub mod apt_source;
 pub mod arm64;
+pub mod backups;
 pub mod browser;
 pub mod budget;
 pub mod by_hand;

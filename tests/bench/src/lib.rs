@@ -1,9 +1,10 @@
 //! The benchmarks of `tests/run bench`. docs/benchmarks.md has their methods and results.
 //!
-//! [`fresh`], [`endpoint`], [`upgrade`], [`loss`] and [`agent`] run on lab hosts. [`fleet`] and [`soak`] connect simulated agents to a real
+//! [`fresh`], [`endpoint`], [`upgrade`], [`loss`], [`backup`] and [`agent`] run on lab hosts. [`fleet`] and [`soak`] connect simulated agents to a real
 //! coordinator.
 
 pub mod agent;
+pub mod backup;
 pub mod endpoint;
 pub mod fleet;
 pub mod fresh;

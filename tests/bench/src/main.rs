@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use clap::Parser;
-use quorate_bench::{agent, endpoint, fleet, fresh, loss, soak, upgrade};
+use quorate_bench::{agent, backup, endpoint, fleet, fresh, loss, soak, upgrade};
 
 #[derive(clap::Args)]
 struct Comparison {
@@ -28,6 +28,8 @@ enum Bench {
     Upgrade(Comparison),
     /// Count an application's failed visits after a power cut, with quorate and with Kubernetes alone
     Loss(Comparison),
+    /// Time backups and restores of a volume, with quorate and with restic
+    Backup(backup::Options),
     /// Measure the agent's memory and CPU on an idle host
     Agent {
         /// Pending pods to create first, with their Deployments, Services and volume claims
@@ -54,6 +56,7 @@ fn main() -> Result<()> {
         Bench::Endpoint { rate, runs } => endpoint::run(runs.pairs, rate),
         Bench::Upgrade(runs) => upgrade::run(runs.pairs),
         Bench::Loss(runs) => loss::run(runs.pairs),
+        Bench::Backup(options) => backup::run(&options),
         Bench::Agent { pods } => agent::run(pods),
         Bench::Fleet { agents } => fleet::run(agents),
         Bench::Soak { minutes, agents } => soak::run(minutes, agents),

@@ -39,11 +39,12 @@ pub fn a_cluster_and_its_coordinator_return_from_a_bucket() -> Result<()> {
     )?;
     offsite.curl(
         "-o /root/archive",
-        &format!("{}points/{id}.tar.age", offsite.site_folder()?),
+        &format!("{}points/{id}.tar.zst.age", offsite.site_folder()?),
     )?;
+    offsite.host.install_folder(&fleet.lab.debs(&["zstd"])?)?;
     let names = sh(
         &offsite.host,
-        &format!("age --decrypt -i {KEY_FILE} /root/archive | tar -t"),
+        &format!("age --decrypt -i {KEY_FILE} /root/archive | zstd -d | tar -t"),
     )?;
     ensure!(
         names.lines().eq([
@@ -152,7 +153,7 @@ fn to_a_directory(fleet: &Fleet, offsite: &Offsite, text: &str) -> Result<()> {
     )?;
     sh(
         &fleet.coordinator,
-        &format!("truncate -s -2000 /mnt/backups/prod/sites/*/points/{id}.tar.age"),
+        &format!("truncate -s -2000 /mnt/backups/prod/sites/*/points/{id}.tar.zst.age"),
     )?;
     ensure_says(
         &offsite.quorate(fleet, &verify)?,

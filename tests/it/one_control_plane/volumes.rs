@@ -1,9 +1,8 @@
 //! A plain PostgreSQL on a local volume keeps its rows through backups, crashes, and the loss of its machine and of the site.
 
-mod benchmark;
 mod crashes;
 mod limits;
-mod site;
+pub mod site;
 
 use crate::support::backups::{Offsite, SECRET_KEY};
 use crate::support::clusters::with_two_workers;
@@ -13,6 +12,7 @@ use anyhow::{Result, ensure};
 use quorate_tests::kit;
 use quorate_tests::lab::eventually;
 use quorate_tests::product::Fleet;
+use quorate_tests::product::backups::DATABASE;
 use quorate_tests::product::kubernetes::{self, field, kubectl};
 use quorate_tests::{runner::Steps, steps};
 use site::{DATA, await_ready, ensure_intact, exec, says, soon_says, start_writer, volume};
@@ -27,7 +27,6 @@ pub fn data_outlives_machines_and_the_site() -> Steps<Fleet> {
             a_failed_command_fails_the_backup,
             crashes::in_a_backup,
             crashes::in_a_restore,
-            limits::a_full_disk_fails_the_backup,
             limits::a_pause_that_cannot_fit_fails_the_backup,
             limits::a_volume_threatens_etcds_disk,
             limits::a_restore_outlasts_a_stalled_etcd,
@@ -37,16 +36,6 @@ pub fn data_outlives_machines_and_the_site() -> Steps<Fleet> {
             the_site_is_lost,
             the_machine_is_replaced,
             the_machine_is_lost
-        ])
-}
-
-pub fn backups_are_measured() -> Steps<Fleet> {
-    Steps::on(with_two_workers)
-        .prepare(steps![one_field_gives_the_class, turn_backups_on])
-        .each(steps![
-            benchmark::pause_under_pgbench,
-            benchmark::large_files,
-            benchmark::small_files
         ])
 }
 
@@ -62,6 +51,7 @@ fn one_field_gives_the_class(fleet: &Fleet) -> Result<()> {
         .replacen("labels: {", "labels: {database: 'yes', ", 1);
     fleet.apply(&text, FORM)?;
     for objects in [
+        DATABASE,
         include_str!("volumes/workloads.yaml"),
         include_str!("volumes/cache.yaml"),
     ] {

@@ -72,42 +72,14 @@ impl Offsite {
 
     /// Calls S3 independently of quorate.
     pub fn curl(&self, flags: &str, path: &str) -> Result<String> {
-        sh(
-            &self.host,
-            &self.curl_command(&format!("-m 30 {flags}"), path),
-        )
-    }
-
-    fn curl_command(&self, flags: &str, path: &str) -> String {
         let login = format!(
             "--aws-sigv4 aws:amz:us-east-1:s3 --user quorate:{SECRET_KEY} -H x-amz-content-sha256:UNSIGNED-PAYLOAD"
         );
-        format!(
-            "curl -sSf --cacert {CA_FILE} {login} {flags} {}/{path}",
+        let command = format!(
+            "curl -sSf -m 30 --cacert {CA_FILE} {login} {flags} {}/{path}",
             self.endpoint()
-        )
-    }
-
-    /// A command with which `host` streams its standard input into the bucket.
-    pub fn upload_command(&self, host: &Host, path: &str) -> Result<String> {
-        host.copy_from(&self.host, CA_FILE)?;
-        Ok(self.curl_command("--upload-file -", path))
-    }
-
-    /// Frees the disk.
-    pub fn delete_volume_backups(&self) -> Result<()> {
-        let folder = self.site_folder()?;
-        let commands = format!(
-            "lock\nfs.rm -r /buckets/{folder}volumes\nvolume.vacuum -garbageThreshold 0.01\nunlock"
         );
-        sh(
-            &self.host,
-            &format!(
-                "echo '{commands}' | weed shell -master {}:9333",
-                self.host.ip()
-            ),
-        )
-        .map(drop)
+        sh(&self.host, &command)
     }
 
     /// The path of the first site's directory, with the bucket and a final slash.
@@ -186,26 +158,7 @@ impl Offsite {
 
     /// Leaves a restored coordinator, and enrolled nodes from 10.77.0.21 on.
     pub fn replace_machines(&self, fleet: &mut Fleet) -> Result<()> {
-        let mut lost = fleet.nodes.clone();
-        if lost.iter().all(|it| it.name() != fleet.coordinator.name()) {
-            lost.push(fleet.coordinator.clone());
-        }
-        each(&lost, Host::down)?;
-        let new = lost
-            .iter()
-            .zip(21..)
-            .map(|(it, at)| fleet.lab.host_at(it.name(), Ipv4Addr::new(10, 77, 0, at)));
-        let new: Vec<Host> = new.collect::<Result<_>>()?;
-        fleet.coordinator = new
-            .iter()
-            .find(|it| it.name() == fleet.coordinator.name())
-            .unwrap_or(&new[0])
-            .clone();
-        fleet.nodes = new[..fleet.nodes.len()].to_vec();
-        fleet
-            .coordinator
-            .install_debs(&[&fleet.packages.coordinator])?;
-
+        lose_machines(fleet)?;
         let start = Instant::now();
         self.with_backup(
             fleet,
@@ -265,6 +218,29 @@ impl Offsite {
             &format!("age --decrypt -i {KEY_FILE} /root/package.age | sha256sum"),
         )
     }
+}
+
+/// Replaces the fleet's hosts by bare ones with the same names, from 10.77.0.21 on. The coordinator's gets its package.
+pub fn lose_machines(fleet: &mut Fleet) -> Result<()> {
+    let mut lost = fleet.nodes.clone();
+    if lost.iter().all(|it| it.name() != fleet.coordinator.name()) {
+        lost.push(fleet.coordinator.clone());
+    }
+    each(&lost, Host::down)?;
+    let new = lost
+        .iter()
+        .zip(21..)
+        .map(|(it, at)| fleet.lab.host_at(it.name(), Ipv4Addr::new(10, 77, 0, at)));
+    let new: Vec<Host> = new.collect::<Result<_>>()?;
+    fleet.coordinator = new
+        .iter()
+        .find(|it| it.name() == fleet.coordinator.name())
+        .unwrap_or(&new[0])
+        .clone();
+    fleet.nodes = new[..fleet.nodes.len()].to_vec();
+    fleet
+        .coordinator
+        .install_debs(&[&fleet.packages.coordinator])
 }
 
 pub fn restore(flags: &str) -> String {

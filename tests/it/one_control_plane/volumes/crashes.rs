@@ -85,16 +85,14 @@ pub fn in_a_backup(fleet: &Fleet) -> Result<()> {
     let writer = start_writer(fleet)?;
     let _load = start_pgbench(fleet)?;
     let backup = format!("volume backup {DATA}");
-    for order in ["CopyVolumes", "SendVolume"] {
-        for victim in [Victim::Agent, Victim::Coordinator] {
-            crash(fleet, &backup, host, order, victim)?;
-            writer.await_write(SOON)?;
-        }
+    for victim in [Victim::Agent, Victim::Coordinator] {
+        crash(fleet, &backup, host, "SendBackup", victim)?;
+        writer.await_write(SOON)?;
     }
 
     the_agent_stays_dead_in_the_pause(fleet, host, &writer)?;
     says(fleet, &backup, 0, &[DATA])?;
-    eventually(SOON, "the copies to be deleted", || {
+    eventually(SOON, "the backups to leave no directory", || {
         let left = site::directories(host)?;
         ensure!(left == directories, "{left:?}");
         Ok(Some(()))

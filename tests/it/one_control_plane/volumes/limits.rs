@@ -1,4 +1,4 @@
-//! Backups and restores that meet a limit: a full disk, a pause that is too short, and an API server that does not answer.
+//! Backups and restores that meet a limit: a pause that is too short, etcd's disk, and an API server that does not answer.
 
 use super::site::{self, DATA, ensure_intact, exec, says, soon_says, start_writer};
 use crate::support::backups::Offsite;
@@ -8,27 +8,10 @@ use quorate_tests::kit::BUSYBOX;
 use quorate_tests::product::Fleet;
 use quorate_tests::product::kubernetes::{self, field, kubectl};
 
-const DIRECTORY: &str = "/var/lib/quorate-volumes";
-
 /// Changes when a pod or a container is replaced.
 fn containers(fleet: &Fleet) -> Result<String> {
     let columns = "custom-columns=:metadata.uid,:status.containerStatuses[*].containerID";
     kubectl(fleet.node("n1")?, &["get", "pods", "-o", columns])
-}
-
-pub fn a_full_disk_fails_the_backup(fleet: &Fleet) -> Result<()> {
-    let w2 = fleet.node("w2")?;
-    let before = containers(fleet)?;
-    sh(w2, &format!("mount -t tmpfs -o size=2m small {DIRECTORY}"))?;
-    let failed = says(fleet, "volume backup files", 1, &["has no room"])
-        .and_then(|()| soon_says(fleet, "status", 0, &["default/files has failed"]));
-    let left = site::directories(w2);
-    sh(w2, &format!("umount --lazy {DIRECTORY}"))?;
-    failed?;
-    ensure!(left?.is_empty(), "a part of the copy is left");
-    says(fleet, "volume backup files", 0, &[])?;
-    ensure!(containers(fleet)? == before, "a pod has restarted");
-    Ok(())
 }
 
 /// Each pass has to read a file whose time keeps changing. A fast machine reads this one in half a second, so the node's orders run

@@ -194,7 +194,7 @@ fn restores_with_a_later_file(customer: &Customer) -> Result<()> {
 /// The volumes get a disk of which a quarter is free. The update goes on only if that is accepted, and offers no copy when it has failed.
 fn updates_without_room(customer: &Customer) -> Result<()> {
     let n2 = customer.host("n2")?;
-    // The copy for a running backup would count as used, and leave room when it goes.
+    // The command waits for a running backup, under which the volumes must not move.
     let shrink = format!(
         "quorate volume backup; mount -t tmpfs small /mnt; cp -a {DIRECTORY}/. /mnt
         mount -o remount,size=$(($(du -sm /mnt | cut -f1) * 4 / 3))m /mnt; mount --bind /mnt {DIRECTORY}"

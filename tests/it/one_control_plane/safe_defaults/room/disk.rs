@@ -3,7 +3,7 @@
 use crate::support::backups::LOCATION;
 use crate::support::fleets::SOON;
 use crate::support::wiki::{CLAIM, KEY_FILE, Wiki};
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use quorate_tests::lab::eventually;
 use quorate_tests::product::browser::Browser;
 use quorate_tests::{runner::Steps, steps};
@@ -46,7 +46,6 @@ fn a_full_disk_of_its_own_degrades_the_application(wiki: &Wiki) -> Result<()> {
 
 fn kept_data_is_named_and_pruned(wiki: &Wiki) -> Result<()> {
     wiki.turn_on_backups()?;
-    let backup = format!("volume backup {CLAIM}");
     let write = |name: &str, mebibytes: u32| {
         let script = format!("dd if=/dev/urandom of=/data/{name} bs=1M count={mebibytes}");
         eventually(SOON, "the store's pod", || wiki.in_store(&script).map(Some))
@@ -54,9 +53,11 @@ fn kept_data_is_named_and_pruned(wiki: &Wiki) -> Result<()> {
     on_small_disk(wiki, "100m", &[VOLUMES], || {
         wiki.write_marker("kept")?;
         write("large", 28)?;
-        wiki.quorate(&backup)?;
+        let backup = wiki.json(&format!("volume backup {CLAIM}"))?;
+        let id = backup["backups"][0]["id"].as_str().context("no backup")?;
         let from = format!("--from {LOCATION} --identity {KEY_FILE}");
-        wiki.quorate(&format!("volume restore {CLAIM} {from} --yes"))?;
+        let restore = format!("volume restore {CLAIM} {from} --backup {id} --yes");
+        wiki.quorate(&restore)?;
         wiki.await_marker("kept")?;
         await_says(
             wiki,
@@ -64,21 +65,19 @@ fn kept_data_is_named_and_pruned(wiki: &Wiki) -> Result<()> {
             0,
             &["replaced", "quorate volume prune"],
         )?;
-        // This copy leaves less than a fifth of the disk free.
-        wiki.quorate(&backup)?;
-
-        write("larger", 10)?;
+        write("larger", 30)?;
         let earlier = format!("earlier data of {CLAIM}");
         wiki.says(
-            &backup,
+            &restore,
             1,
             &["has no room", &earlier, "quorate volume prune"],
         )?;
         wiki.says("volume prune --yes", 0, &["replaced"])?;
         ensure!(!wiki.quorate("volume list")?.contains("replaced"));
-        wiki.quorate(&backup)?;
+        wiki.quorate(&restore)?;
         wiki.await_marker("kept")?;
-        wiki.in_store("rm /data/large /data/larger").map(drop)
+        wiki.in_store("test ! -e /data/larger && rm /data/large")
+            .map(drop)
     })
 }
 
