@@ -75,8 +75,7 @@ pub fn a_restore_continues(fleet: &Fleet) -> Result<()> {
     RESTORED.back_up(fleet)?;
     RESTORED.sh(fleet, "rm part-*; touch later")?;
     let volume = RESTORED.on_machine(fleet)?;
-    let root = volume.parent().context("the volume has no parent")?;
-    let has_arrived = |parts: u64| anyhow::Ok(arrived(root)?.len() as u64 >= parts);
+    let has_arrived = |parts: u64| anyhow::Ok(arrived(&volume)?.len() as u64 >= parts);
 
     let line = reading(&format!(
         "volume restore {} --yes --progress plain",
@@ -91,7 +90,7 @@ pub fn a_restore_continues(fleet: &Fleet) -> Result<()> {
     await_during(&mut command, || has_arrived(PARTS / 8))?;
     signal("STOP")?;
     sleep(STALL);
-    let early = arrived(root)?;
+    let early = arrived(&volume)?;
     signal("CONT")?;
     await_during(&mut command, || has_arrived(early.len() as u64 + PARTS / 8))?;
     command.kill()?;
@@ -110,12 +109,14 @@ pub fn a_restore_continues(fleet: &Fleet) -> Result<()> {
     Ok(())
 }
 
-/// The creation time and the name of each part in the directory that a restore is filling.
-fn arrived(root: &Path) -> Result<Vec<(SystemTime, OsString)>> {
+/// The creation time and the name of each part in the directory that a restore of the volume is filling.
+fn arrived(volume: &Path) -> Result<Vec<(SystemTime, OsString)>> {
+    let root = volume.parent().context("the volume has no parent")?;
     let mut parts = Vec::new();
     for entry in fs::read_dir(root)? {
         let path = entry?.path();
-        if path.extension().is_none_or(|it| it != "incomplete") {
+        let is_of_the_claim = path.file_prefix() == volume.file_prefix();
+        if !is_of_the_claim || path.extension().is_none_or(|it| it != "incomplete") {
             continue;
         }
         for file in fs::read_dir(path)? {
