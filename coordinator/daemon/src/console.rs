@@ -3,6 +3,7 @@
 //!
 //! `session` guards every route, `pages` show state, and `actions` change it. `view` has what their templates share. Pages are rendered
 //! here; `assets/console.js` only fetches them and sends forms. `application` has the pages of a vendor's application.
+//! `restore` gives claims the data of a restore point.
 
 mod actions;
 mod add_node;
@@ -12,6 +13,7 @@ mod downloads;
 mod drawing;
 mod page;
 mod pages;
+mod restore;
 mod session;
 mod timeline;
 mod view;
@@ -61,6 +63,9 @@ pub async fn serve(
     let router = router(Gate {
         access: Arc::clone(&access),
         coordinators: Arc::clone(&parts.coordinators),
+        engine: Arc::clone(&parts.engine),
+        restores: Arc::default(),
+        shutdown: shutdown.clone(),
         api: server::api(parts, &shutdown),
     });
     while let Some(Some(Opened { listener, tls, off })) =
@@ -139,6 +144,11 @@ fn router(gate: Gate) -> Router {
             "/clusters/{name}/restore-points",
             get(restore_points::of_cluster),
         )
+        .route(
+            "/clusters/{name}/restore",
+            get(restore::plan).post(restore::start),
+        )
+        .route("/clusters/{name}/restore/progress", get(restore::progress))
         .route("/clusters/{name}/volumes", get(volumes::of_cluster))
         .route(
             "/clusters/{name}/add-node",

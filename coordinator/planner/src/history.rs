@@ -6,9 +6,10 @@
 //!
 //! - `point` is the record, and `sites` tells the sites of a location apart.
 //! - [`schedule`] says when a point is due, and what it has. [`retention`] says which are deleted, and `thinning` which of them go early.
-//! - [`choice`] says which point a restore means, and [`age`] how old its data is.
+//! - [`choice`] says which point a restore means, [`caveats`] what is wrong with its data, and [`age`] how old that is.
 
 pub mod age;
+pub mod caveats;
 pub mod choice;
 mod point;
 pub mod retention;

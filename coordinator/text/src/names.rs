@@ -16,6 +16,13 @@ pub fn at_most(limit: usize, names: &[impl ToString]) -> String {
     }
 }
 
+/// The first names of so many, and then a line that counts the rest.
+pub fn one_per_line(first: &[String], count: u64) -> Vec<String> {
+    let unnamed = count.saturating_sub(first.len() as u64);
+    let rest = (unnamed > 0).then(|| format!("and {unnamed} more"));
+    first.iter().cloned().chain(rest).collect()
+}
+
 /// Whether a list of checks, such as `ignorePreflightErrors`, names this one. The entry `all` has no special meaning here.
 pub fn is_listed(checks: &[String], check: impl AsRef<str>) -> bool {
     let is_same = |name: &String| name.eq_ignore_ascii_case(check.as_ref());

@@ -1,6 +1,7 @@
 //! A customer's mistakes with the backups of an ordinary chart. A restore brings back what they mean, or asks.
 
 mod claims;
+mod console;
 mod failures;
 mod sites;
 
@@ -26,6 +27,7 @@ pub fn a_restore_brings_the_right_data() -> Steps<Wiki> {
             sites::a_rehearsal_leaves_the_original_alone,
             claims::a_recreated_claim_gets_the_data_from_before,
             claims::a_claim_that_is_gone_is_created_again,
+            console::the_console_restores_with_a_key_that_is_not_kept,
             failures::a_claim_without_a_backup_fails_until_it_has_one,
             failures::a_silent_bucket_fails_in_the_console,
             failures::a_clock_that_was_ahead_changes_nothing,

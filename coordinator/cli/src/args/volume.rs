@@ -44,6 +44,7 @@ pub enum VolumeCommand {
     ///
     /// The pods keep running until the data has arrived, and are then restarted.
     /// A claim that was deleted is created again.
+    /// If the command is interrupted, run it again: it continues where it was.
     #[command(verbatim_doc_comment)]
     Restore(RestoreVolumeArgs),
     /// Return claims to the local copy from before an application's update
@@ -112,4 +113,7 @@ pub struct RestoreVolumeArgs {
     /// ID of a restore point, or of a backup in `quorate volume backups`; the default is the newest
     #[arg(long, value_name = "ID")]
     pub backup: Option<String>,
+    /// If the backup is damaged, restore the rest, with zeros in place of the lost content
+    #[arg(long)]
+    pub partial: bool,
 }

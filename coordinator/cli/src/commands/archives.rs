@@ -1,20 +1,21 @@
 //! Reaches the location at `--from`, and sends what a restore point holds to a node.
 
 use crate::connect::{Api, Client};
-use crate::failure::Outcome;
+use crate::failure::{Failure, Outcome};
 use crate::progress;
+use crate::streams::Streams;
 use indicatif::ProgressBar;
-use quorate_planner::history::choice::Stored;
 use quorate_proto::limits::ARTIFACT_CHUNK_BYTES;
 use quorate_proto::v1::import_snapshot_request::Part;
 use quorate_proto::v1::*;
 use quorate_setup::backup::blocking;
-use quorate_setup::backup::source::{Source, Vault};
+use quorate_setup::backup::import::{self, Damage, Gaps, Importer, Meter, Step, Volume};
+use quorate_setup::backup::source::Source;
 use quorate_spec::backups::{self, Location};
 use quorate_spec::file::{S3, Secret};
 use quorate_state::backups::snapshot_info;
 use quorate_system::files::{self, problem};
-use quorate_text::clean;
+use quorate_text::{clean, clean_lines};
 use std::collections::BTreeMap;
 use std::io::Read;
 use std::path::Path;
@@ -71,71 +72,43 @@ pub fn location(text: &str) -> Result<Location, Problem> {
     Ok(location)
 }
 
-/// Where the backup of a volume goes.
-pub struct VolumeImport<'a> {
-    pub node: &'a str,
-    pub cluster_id: &'a str,
-    pub claim_uid: &'a str,
-    /// The ID of the new directory.
-    pub id: &'a str,
-    /// In the restore of a cluster, its `storage.local.directory`.
-    pub restored_into: Option<&'a str>,
+impl Importer for Api<'_> {
+    type Error = Failure;
+
+    async fn import_volume(&self, parts: import::Parts) -> Outcome<ImportVolumeResponse> {
+        (self.within(VOLUME_TIMEOUT, Client::import_volume, parts)).await
+    }
+
+    fn begin(&self, volume: &Volume, step: Step) -> Meter {
+        let label = match step {
+            Step::Send | Step::Check => volume.describe(step),
+            Step::Continue(_) | Step::Skip => {
+                self.streams.note(clean(&volume.describe(step)));
+                volume.describe(Step::Send)
+            }
+        };
+        let bar = progress::bytes(self.streams, &label, Some(volume.data.bytes));
+        Box::new(move |bytes| bar.inc(bytes))
+    }
 }
 
-pub async fn send_volume(
-    api: &Api<'_>,
-    vault: &Arc<Vault>,
-    stored: Stored<'_>,
-    import: VolumeImport<'_>,
-) -> Outcome<()> {
-    use import_volume_request::Part;
-    let Stored { claim, data, .. } = stored;
-    let label = format!("sending {} to {}", clean(&claim.name), clean(import.node));
-    let bar = progress::bytes(api.streams, &label, Some(data.bytes));
-    let header = Part::Header(ImportVolumeHeader {
-        node: import.node.to_owned(),
-        cluster_id: import.cluster_id.to_owned(),
-        directory: import.restored_into.unwrap_or_default().to_owned(),
-        claim: claim.name.clone(),
-        claim_uid: import.claim_uid.to_owned(),
-        id: import.id.to_owned(),
-        bytes: data.bytes,
-        for_cluster_restore: import.restored_into.is_some(),
-    });
-    let ((sender, receiver), vault, name) = (
-        mpsc::channel(READ_AHEAD),
-        Arc::clone(vault),
-        data.archive.clone(),
-    );
-    let feeding = blocking(move || {
-        let send = |part| {
-            sender
-                .blocking_send(ImportVolumeRequest { part: Some(part) })
-                .is_ok()
-        };
-        vault.read_volume(&name, |archive| {
-            feed(header, archive, Part::Data, send, &bar)
-        })
-    });
-    let storing = api.within(
-        VOLUME_TIMEOUT,
-        Client::import_volume,
-        ReceiverStream::new(receiver),
-    );
-    let (fed, stored) = tokio::join!(feeding, storing);
-    fed?;
-    stored.map(drop)
+/// Names the files that the damage has cost.
+pub fn name_lost_files(streams: &Streams, damage: &[Damage], gaps: Gaps) {
+    for of_claim in damage {
+        let headline = format!("warning: {}", of_claim.headline(gaps));
+        let files = of_claim.lines().into_iter().map(|it| format!("  {it}"));
+        streams.alert(clean_lines([headline].into_iter().chain(files)).trim_end());
+    }
 }
 
 /// Sends the header and then the content in chunks, until `send` says that the call has ended. Its response then has the reason.
-fn feed<P>(
-    header: P,
+fn feed(
+    header: ImportSnapshotHeader,
     content: &mut dyn Read,
-    chunk: impl Fn(Vec<u8>) -> P,
-    send: impl Fn(P) -> bool,
+    send: impl Fn(Part) -> bool,
     bar: &ProgressBar,
 ) -> std::io::Result<()> {
-    let mut part = header;
+    let mut part = Part::Header(header);
     while send(part) {
         let mut data = Vec::with_capacity(ARTIFACT_CHUNK_BYTES);
         if content
@@ -146,7 +119,7 @@ fn feed<P>(
             break;
         }
         bar.inc(data.len() as u64);
-        part = chunk(data);
+        part = Part::Data(data);
     }
     Ok(())
 }
@@ -187,13 +160,7 @@ pub async fn send(api: &Api<'_>, source: &Arc<Source>, node: &str, parts: Parts)
                     .blocking_send(ImportSnapshotRequest { part: Some(part) })
                     .is_ok()
             };
-            feed(
-                Part::Header(header),
-                &mut snapshot.take(bytes),
-                Part::Data,
-                send,
-                &bar,
-            )
+            feed(header, &mut snapshot.take(bytes), send, &bar)
         })
     });
     let parts = ReceiverStream::new(receiver);

@@ -5,6 +5,7 @@ use super::volumes::backups;
 use crate::args::Format;
 use quorate_proto::v1::{Problem, RestorePoint};
 use quorate_setup::backup::volume::{File, FileKind, Losses};
+use quorate_text::names::one_per_line;
 use quorate_text::units::{bytes, rfc3339};
 use quorate_text::{Style, clean, clean_lines, json, one_line, yaml};
 use serde::Serialize;
@@ -135,10 +136,8 @@ fn text(name: &[u8]) -> String {
 
 /// The cause of a problem. It names at most `limit` files, each on a line.
 pub fn lost_files(losses: &Losses, limit: usize) -> String {
-    let named = Vec::from_iter(losses.files.iter().take(limit));
-    let unnamed = losses.count.saturating_sub(named.len() as u64);
-    let rest = (unnamed > 0).then(|| format!("and {unnamed} more"));
-    let names = clean_lines(named.into_iter().chain(&rest));
+    let named = &losses.files[..limit.min(losses.files.len())];
+    let names = clean_lines(one_per_line(named, losses.count));
     format!("these files have lost content:\n{}", names.trim_end())
 }
 

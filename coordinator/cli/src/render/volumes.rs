@@ -3,13 +3,11 @@
 use super::Show;
 use super::plan::Outline;
 use quorate_planner::history::age::Observer;
-use quorate_planner::history::choice::Stored;
-use quorate_planner::history::{Consistency, History, Point};
+use quorate_planner::history::{History, Point};
 use quorate_proto::v1::{
     BackUpVolumesResponse, ListVolumesResponse, PlanSwitchResponse, Problem, VolumeBackup,
     VolumeLine,
 };
-use quorate_proto::volumes;
 use quorate_state::backups::volume_backup;
 use quorate_text::units::{bytes, rfc3339};
 use quorate_text::{Cell, Style, Table, clean, one_line};
@@ -120,11 +118,6 @@ pub fn explained(problems: &[Problem]) -> String {
         )
     };
     problems.iter().map(text).collect()
-}
-
-/// The warning for a restore of this backup, if it needs one.
-pub fn partly_consistent(Stored { claim, data, .. }: Stored<'_>) -> Option<String> {
-    (data.consistency == Consistency::Command).then(|| volumes::partly_consistent(&claim.name))
 }
 
 fn below(problems: &[Problem]) -> String {

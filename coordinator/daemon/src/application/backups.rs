@@ -1,4 +1,4 @@
-//! Sets up the application's backups without a cluster file, and describes them. The private key never comes here.
+//! Sets up the application's backups without a cluster file, and describes them. This needs only the public key.
 
 use super::change::Change;
 use super::failures::is_admin;

@@ -2,6 +2,7 @@
 
 use super::credential::{self, Credential};
 use super::page::{self, Page, PageError, Shown, User};
+use super::restore::Jobs;
 use crate::coordinators::Coordinators;
 use crate::server::authorize::{Authorized, may_call};
 use crate::server::console_access::ConsoleAccess;
@@ -14,6 +15,7 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use quorate_engine::Engine;
 use quorate_pki::Identity;
 use quorate_proto::v1::operator_client::OperatorClient;
 use quorate_proto::v1::{
@@ -26,6 +28,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use subtle::ConstantTimeEq;
+use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 use tonic::service::interceptor::InterceptedService;
 
@@ -46,6 +49,10 @@ pub struct Gate {
     pub access: Arc<ConsoleAccess>,
     pub coordinators: Arc<Coordinators>,
     pub api: Authorized<Routes>,
+    /// A restore reads the location's credentials and its restore points from it, because the API does not give them out.
+    pub engine: Arc<Engine>,
+    pub restores: Arc<Jobs>,
+    pub shutdown: CancellationToken,
 }
 
 #[derive(Clone)]

@@ -328,7 +328,7 @@ impl Operator for OperatorService {
     ) -> Answer<ImportVolumeResponse> {
         let (who, incoming) = open(request)?;
         let imported = super::volumes::import(&self.parts, &who, incoming).await;
-        answer(imported.map(|()| ImportVolumeResponse {}))
+        answer(imported.map(|progress| ImportVolumeResponse { progress }))
     }
 
     async fn import_snapshot(

@@ -4,14 +4,17 @@ use super::Components;
 use super::status::{problem, to_status};
 use crate::transfers::Receiver;
 use quorate_proto::v1::import_volume_request::Part;
-use quorate_proto::v1::{Code, FileChunk, ImportVolumeRequest, Problem, ReceiveVolumeRequest};
+use quorate_proto::v1::{
+    Code, FileChunk, ImportProgress, ImportVolumeRequest, Problem, ReceiveVolumeRequest,
+};
 use tonic::Streaming;
 
+/// Returns the progress if the header only asks for it.
 pub async fn import(
     parts: &Components,
     who: &str,
     mut incoming: Streaming<ImportVolumeRequest>,
-) -> Result<(), Problem> {
+) -> Result<Option<ImportProgress>, Problem> {
     let first = incoming
         .message()
         .await

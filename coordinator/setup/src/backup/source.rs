@@ -1,4 +1,4 @@
-//! Opens a restore point with an age identity. Only the CLI does this, so the identity never reaches the daemon. Every call blocks.
+//! Opens a restore point with an age identity. The CLI does this, and the daemon only for a restore from the console. Every call blocks.
 
 use super::archive::{self, Contents, Verified};
 use super::key;

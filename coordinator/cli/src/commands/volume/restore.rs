@@ -1,28 +1,43 @@
 //! `quorate volume restore`: gives claims the data of a backup, and creates those again that were deleted.
 
 use crate::args::RestoreVolumeArgs;
-use crate::commands::archives::{self, VolumeImport};
+use crate::commands::archives::name_lost_files;
 use crate::commands::change::Change;
 use crate::commands::resolve_cluster;
 use crate::commands::restore_points::{self, Candidate, Opened};
-use crate::connect::{Api, Client, LONG};
+use crate::connect::{Api, Client};
 use crate::exit::Exit;
 use crate::failure::{Failure, Outcome};
-use crate::render::volumes::partly_consistent;
 use quorate_planner::history::choice::{self, Choice, Stored};
-use quorate_planner::history::{History, Identity, Point, PointClaim};
+use quorate_planner::history::{History, Identity, Point};
 use quorate_planner::model::Time;
-use quorate_proto::v1::switch_volumes_request::To;
 use quorate_proto::v1::{
-    Claim, Code, ListVolumesRequest, PlanSwitchResponse, Problem, RecreateClaimRequest,
-    SwitchVolumesRequest, VolumeLine, VolumeState,
+    Code, ListVolumesRequest, PlanSwitchResponse, Problem, RecreateClaimRequest,
+    SwitchVolumesRequest, SwitchedVolume, VolumeLine,
 };
 use quorate_setup::backup::blocking;
-use quorate_state::backups::unix_ms;
+use quorate_setup::backup::import::{self, Gaps, Imported};
+use quorate_setup::backup::restore_volumes::{
+    Plan, Request, Restorer, ensure_opens, existing_claims, time,
+};
 use quorate_system::clock;
 use quorate_text::clean;
-use quorate_text::units::{bytes, rfc3339};
+use quorate_text::units::bytes;
 use std::collections::BTreeSet;
+
+const AFTER_DAMAGE: &str =
+    "choose another restore point with --backup ID: quorate backups list --from LOCATION
+or restore the rest, with zeros in place of what is lost: quorate volume restore --partial";
+
+impl Restorer for Api<'_> {
+    async fn plan_switch(&self, request: SwitchVolumesRequest) -> Outcome<PlanSwitchResponse> {
+        self.long(Client::plan_switch, request).await
+    }
+
+    async fn recreate_claim(&self, request: RecreateClaimRequest) -> Outcome<SwitchedVolume> {
+        self.long(Client::recreate_claim, request).await
+    }
+}
 
 pub async fn run(api: &Api<'_>, args: RestoreVolumeArgs) -> Outcome<Exit> {
     let target = &args.target;
@@ -41,80 +56,37 @@ pub async fn run(api: &Api<'_>, args: RestoreVolumeArgs) -> Outcome<Exit> {
     for name in full_names(&target.claims, &existing, &opened.history)? {
         chosen.push(choose(api, &opened, &site, &name, &args).await?);
     }
-    let (live, deleted): (Vec<Stored<'_>>, Vec<_>) =
-        (chosen.iter().copied()).partition(|it| existing.contains(&it.claim.name));
+    ensure_opens(&opened.vault, &chosen).await?;
 
-    let id = ulid::Ulid::generate().to_string();
-    let node = target.node.clone().unwrap_or_default();
-    let switch = SwitchVolumesRequest {
-        cluster: cluster.clone(),
-        claims: live.iter().map(|it| it.claim.name.clone()).collect(),
-        node: node.clone(),
-        to: Some(To::Imported(id.clone())),
+    let gaps = Gaps::of(args.partial);
+    let request = Request {
+        site: &site,
+        lines: &lines,
+        chosen: &chosen,
+        node: target.node.as_deref().unwrap_or_default(),
+        gaps,
     };
-    let recreation = |stored: &Stored<'_>, dry_run| RecreateClaimRequest {
-        cluster: cluster.clone(),
-        claim: Some(as_it_was(stored)),
-        node: node.clone(),
-        imported: id.clone(),
-        dry_run,
-    };
-    let mut plan = match live.is_empty() {
-        true => PlanSwitchResponse {
-            cluster: cluster.clone(),
-            cluster_id: site.cluster_id.clone(),
-            ..PlanSwitchResponse::default()
-        },
-        false => api.long(Client::plan_switch, switch.clone()).await?,
-    };
-    for stored in &deleted {
-        let placed = api.long(Client::recreate_claim, recreation(stored, true));
-        plan.volumes.push(placed.await?);
-        let name = &stored.claim.name;
-        (plan.warnings).push(format!("{name} was deleted, and is created again"));
-    }
-    plan.warnings.splice(..0, warnings(&chosen));
-    (plan.warnings).extend(chosen.iter().filter_map(|it| kept_on_node(&lines, it)));
-    let mut change = Change::planned(api, &target.plan);
-    change.present_plan(&plan, &plan.refusals)?;
+    let plan = Plan::new(api, &request).await?;
+    let change = Change::planned(api, &target.plan);
+    change.present_plan(&plan.shown, &plan.shown.refusals)?;
     change.confirm_typed("All writes since the backup are lost.", &cluster)?;
 
-    for stored in &chosen {
-        for volume in plan
-            .volumes
-            .iter()
-            .filter(|it| it.claim == stored.claim.name)
-        {
-            let import = VolumeImport {
-                node: &volume.node,
-                cluster_id: &plan.cluster_id,
-                claim_uid: &volume.claim_uid,
-                id: &id,
-                restored_into: None,
-            };
-            archives::send_volume(api, &opened.vault, *stored, import).await?;
+    let id = match plan.import(api, &opened.vault).await? {
+        Imported::All { id, damage } => {
+            name_lost_files(api.streams, &damage, gaps);
+            id
         }
-    }
-    for stored in &deleted {
-        let volume = (api.long(Client::recreate_claim, recreation(stored, false))).await?;
-        let done = format!(
-            "{} is back with its data, on {}.",
-            volume.claim, volume.node
-        );
-        api.streams.note(clean(&done));
-    }
-    if live.is_empty() {
-        return Ok(Exit::Ok);
-    }
-    // The upload may have taken hours, and is not to be lost to an operation that has begun meanwhile.
-    loop {
-        match change
-            .start(LONG, Client::switch_volumes, switch.clone())
-            .await
-        {
-            Err(failure) if change.wait_if_busy(&failure.problems).await? => {}
-            response => return change.follow(response?).await,
+        Imported::Refused(damage) => {
+            name_lost_files(api.streams, &damage, gaps);
+            return Err(import::refusal().next(AFTER_DAMAGE).into());
         }
+    };
+    let announce = |done: String| api.streams.note(clean(&done));
+    plan.recreate(api, &id, announce).await?;
+    match plan.switch(&id) {
+        // The upload may have taken hours, and is not to be lost to an operation that has begun meanwhile.
+        Some(switch) => change.run_when_idle(Client::switch_volumes, switch).await,
+        None => Ok(Exit::Ok),
     }
 }
 
@@ -127,33 +99,6 @@ async fn volumes(api: &Api<'_>, cluster: &str) -> Outcome<Vec<VolumeLine>> {
         true => Ok(list.volumes),
         false => Err(Failure::all(Exit::Failure, list.unknown)),
     }
-}
-
-fn existing_claims(lines: &[VolumeLine]) -> BTreeSet<String> {
-    let gone = [
-        VolumeState::Deleted,
-        VolumeState::Retained,
-        VolumeState::Unclaimed,
-    ];
-    let exists = |line: &&VolumeLine| line.state().is_some_and(|state| !gone.contains(&state));
-    lines
-        .iter()
-        .filter(exists)
-        .map(|it| it.claim.clone())
-        .collect()
-}
-
-/// The data of a deleted claim that its node still has is newer than any backup.
-fn kept_on_node(lines: &[VolumeLine], stored: &Stored<'_>) -> Option<String> {
-    let is_kept = |line: &&VolumeLine| {
-        line.state() == Some(VolumeState::Deleted) && stored.data.path.as_ref() == Some(&line.path)
-    };
-    let VolumeLine {
-        claim, node, path, ..
-    } = lines.iter().find(is_kept)?;
-    Some(format!(
-        "{node} still has the data of {claim} as it was at its deletion, in {path}; to use that instead, see: man quorate-volumes"
-    ))
 }
 
 /// A name without a namespace must fit only one claim, whether that exists or has only backups.
@@ -204,7 +149,7 @@ fn candidates(
     name: &str,
 ) -> Result<(Option<String>, Vec<Candidate>), Problem> {
     let now = Time(clock::unix_ms().unsigned_abs());
-    let ensure_opens = |stored: Stored<'_>| vault.ensure_opens(&stored.data.archive);
+    let ensure_opens = |stored: Stored<'_>| vault.ensure_opens_data(stored.data);
     let describe = |stored: Stored<'_>, is_latest: bool| {
         let Stored { point, data, .. } = stored;
         let whose = match (point.cluster_id == site.cluster_id, is_latest) {
@@ -218,7 +163,7 @@ fn candidates(
             true => point.id.clone(),
             false => data.id.clone(),
         };
-        let description = format!("the data {whose}, {}, {}", time(stored), bytes(data.bytes));
+        let description = format!("the data {whose}, {}, {}", time(data), bytes(data.bytes));
         Candidate { id, description }
     };
     let opens = |stored: Stored<'_>| ensure_opens(stored).is_ok();
@@ -238,45 +183,4 @@ fn candidates(
             (Some(what), options.collect())
         }
     })
-}
-
-fn time(stored: Stored<'_>) -> String {
-    rfc3339(unix_ms(Some(stored.data.taken.wall)))
-}
-
-fn as_it_was(Stored { claim, data, .. }: &Stored<'_>) -> Claim {
-    Claim {
-        name: claim.name.clone(),
-        uid: claim.uid.0.clone(),
-        storage_class: claim.storage_class.clone(),
-        requested_bytes: claim.requested_bytes,
-        definition: claim.definition.clone(),
-        node: data.node.clone(),
-        ..Claim::default()
-    }
-}
-
-fn warnings(chosen: &[Stored<'_>]) -> Vec<String> {
-    let mut warnings = Vec::new();
-    for stored @ Stored { point, claim, data } in chosen {
-        let name = &claim.name;
-        let (time, size) = (time(*stored), bytes(data.bytes));
-        warnings.push(format!(
-            "{name} returns to its state at {time} (backup {}, {size})",
-            data.id
-        ));
-        warnings.extend(partly_consistent(*stored));
-        let is_left = |other: &&PointClaim| chosen.iter().all(|it| it.claim.name != other.name);
-        let together = point.data().filter(|(_, other)| other.id == data.id);
-        warnings.extend(
-            together
-                .map(|(other, _)| other)
-                .filter(is_left)
-                .map(|other| {
-                    let other = &other.name;
-                    format!("a pod uses {name} together with {other}, which keeps its newer data")
-                }),
-        );
-    }
-    warnings
 }

@@ -240,7 +240,7 @@ document.addEventListener("saved", ({ target, detail: { button, header } }) => {
   Object.assign(document.getElementById("downloaded"), { hidden: false, disabled: false });
 });
 
-// The wrong file may have gigabytes, and no licence is longer than this.
+// The wrong file may have gigabytes, and no licence or key is longer than this.
 document.addEventListener("change", async ({ target }) => {
   if (target.dataset.into && target.files[0]) target.form[target.dataset.into].value = await target.files[0].slice(0, 65536).text();
 });

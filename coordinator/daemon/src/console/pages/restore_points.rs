@@ -1,10 +1,11 @@
 //! A cluster's restore points. The script loads them into its page.
 
 use crate::console::page::{Page, Shown};
-use crate::console::session::{Session, answer};
+use crate::console::restore::{self, Job};
+use crate::console::session::{Gate, Session, answer};
 use crate::console::view::*;
 use askama::Template;
-use axum::extract::Path;
+use axum::extract::{Path, State as Shared};
 use quorate_proto::v1::{ListRestorePointsRequest, ListRestorePointsResponse, RestorePoint};
 
 const MAX_SHOWN: usize = 50;
@@ -14,6 +15,10 @@ const MAX_SHOWN: usize = 50;
 struct RestorePoints {
     list: ListRestorePointsResponse,
     hidden: usize,
+    cluster: String,
+    may_restore: bool,
+    /// The last restore from the console, if the user may see it.
+    job: Option<Job>,
 }
 
 impl RestorePoints {
@@ -40,10 +45,59 @@ impl RestorePoints {
     }
 }
 
-pub async fn of_cluster(session: Session, Path(cluster): Path<String>) -> Shown {
-    let request = ListRestorePointsRequest { cluster };
+pub async fn of_cluster(
+    Shared(gate): Shared<Gate>,
+    session: Session,
+    Path(cluster): Path<String>,
+) -> Shown {
+    let request = ListRestorePointsRequest {
+        cluster: cluster.clone(),
+    };
     let mut list = answer(session.api().list_restore_points(request)).await?;
     let hidden = list.points.len().saturating_sub(MAX_SHOWN);
     list.points.truncate(MAX_SHOWN);
-    Page::new("Restore points", &RestorePoints { list, hidden })
+    let may_restore = restore::is_allowed(&session);
+    let page = RestorePoints {
+        job: gate.restores.of(&cluster).filter(|_| may_restore),
+        list,
+        hidden,
+        cluster,
+        may_restore,
+    };
+    Page::new("Restore points", &page)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn rendered(may_restore: bool) -> String {
+        let point = RestorePoint {
+            id: "01A".into(),
+            notes: vec!["a/db is of another instant".into()],
+            ..RestorePoint::default()
+        };
+        let list = ListRestorePointsResponse {
+            points: vec![point],
+            stored_bytes: 3 << 30,
+            ..ListRestorePointsResponse::default()
+        };
+        let page = RestorePoints {
+            list,
+            hidden: 0,
+            cluster: "a".into(),
+            may_restore,
+            job: None,
+        };
+        page.render().unwrap()
+    }
+
+    #[test]
+    fn all_see_the_size_and_the_notes_and_only_an_admin_gets_the_link() {
+        let link = "/clusters/a/restore?point=01A";
+        let html = rendered(false);
+        assert!(html.contains("GiB at the location"), "{html}");
+        assert!(html.contains("a/db is of another instant"), "{html}");
+        assert!(!html.contains(link) && rendered(true).contains(link));
+    }
 }

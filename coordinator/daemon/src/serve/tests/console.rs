@@ -20,7 +20,7 @@ const PAGES: [&str; 9] = [
     "/clusters/a/add-node",
     "/actions/snapshot?cluster=a",
 ];
-const WRITES: [&str; 21] = [
+const WRITES: [&str; 22] = [
     "/application/backups",
     "/application/data-directory",
     "/application/stop",
@@ -41,6 +41,7 @@ const WRITES: [&str; 21] = [
     "/actions/cancel",
     "/clusters/a/add-node",
     "/clusters/a/kubeconfig",
+    "/clusters/a/restore",
     "/support-bundle",
 ];
 const FORM: &str = "cluster=a&node=n1&to=10.0.0.9&version=3.5.1&operation=x&roles=etcd&zone=&count=1&directory=/data";
@@ -211,6 +212,31 @@ async fn a_write_needs_its_sessions_token_and_is_audited() {
         (&*entry.who, &*entry.what),
         ("operator/otto", "support-bundle")
     );
+}
+
+#[tokio::test]
+async fn only_an_admin_restores_and_no_answer_repeats_the_key() {
+    const PATH: &str = "/clusters/a/restore";
+    let env = with_cluster().await;
+    env.apply(FILE).await;
+    let admin = Tab::signed_in(&env, &env.admin).await;
+    let operator = Tab::signed_in(&env, &env.user("otto", "operator").await).await;
+    for page in ["?point=1", "/progress"] {
+        let path = format!("{PATH}{page}");
+        assert_eq!(operator.get(&path).await.0, 403, "{path}");
+        assert_eq!(admin.get(&path).await.0, 404, "{path}");
+    }
+    for (tab, typed, expected) in [
+        (&operator, "a", 403),
+        (&admin, "b", 400),
+        (&admin, "a", 404),
+    ] {
+        let form = format!("point=1&claim=a%2Fdb&typed={typed}&key=AGE-SECRET-KEY-1X");
+        let response = tab.post(PATH, &form).send().await.unwrap();
+        assert_eq!(response.status().as_u16(), expected, "{typed}");
+        assert!(!response.text().await.unwrap().contains("KEY-1X"));
+    }
+    assert!(env.audited("restore-volumes").await.is_empty());
 }
 
 #[tokio::test]

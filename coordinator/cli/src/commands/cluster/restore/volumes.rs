@@ -1,16 +1,21 @@
 //! The part of `quorate cluster restore` that brings the data of volumes to the new machines, before any of them has a pod.
 
-use crate::commands::archives::{self, VolumeImport};
+use crate::commands::archives::name_lost_files;
 use crate::connect::{Api, Client};
-use crate::render::volumes::{explained, partly_consistent};
-use quorate_planner::history::Point;
+use crate::failure::Outcome;
+use crate::render::volumes::explained;
 use quorate_planner::history::choice::Stored;
-use quorate_proto::v1::{ListVolumesRequest, VolumeLine, VolumeState};
+use quorate_planner::history::{Point, caveats};
+use quorate_proto::v1::{
+    Code, ImportVolumeHeader, ListVolumesRequest, Problem, VolumeLine, VolumeState,
+};
+use quorate_setup::backup::import::{self, Gaps, ImportId, Imported, Volume};
+use quorate_setup::backup::restore_volumes::time;
 use quorate_setup::backup::source::Source;
 use quorate_spec::file::{ClusterFile, Role};
-use quorate_state::backups::unix_ms;
+use quorate_text::clean_lines;
 use quorate_text::names::named;
-use quorate_text::units::{bytes, rfc3339};
+use quorate_text::units::bytes;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -45,7 +50,7 @@ impl Volumes {
         let point = &self.source.point;
         let describe = |(Stored { claim, data, .. }, node): (Stored<'_>, &String)| {
             let size = bytes(data.bytes);
-            let time = rfc3339(unix_ms(Some(data.taken.wall)));
+            let time = time(data);
             let misfit = match data.addons == point.addons {
                 true => "",
                 false => {
@@ -56,7 +61,7 @@ impl Volumes {
             format!("{name} returns to its state at {time} ({size}, on {node}){misfit}")
         };
         let mut warnings = Vec::from_iter(self.placed().map(describe));
-        warnings.extend(self.placed().filter_map(|(it, _)| partly_consistent(it)));
+        warnings.extend(self.placed().flat_map(|(it, _)| caveats::of_copy(it)));
         let lacking = (point.claims.iter()).filter(|it| it.is_on_disk && it.data.is_none());
         let lacking = Vec::from_iter(lacking.map(|claim| &claim.name));
         let waits = "pods wait until you restore the data or accept an empty volume, unless the machines still have it";
@@ -86,35 +91,51 @@ impl Volumes {
                 .iter()
                 .any(|line| line.claim == claim && line.state() == Some(VolumeState::Bound))
         };
-        let id = ulid::Ulid::generate().to_string();
         let mut is_whole = true;
         for (stored, node) in self
             .placed()
             .filter(|(stored, _)| !is_back(&stored.claim.name))
         {
-            let import = VolumeImport {
-                node,
-                cluster_id: &point.cluster_id,
-                claim_uid: &stored.claim.uid.0,
-                id: &id,
-                restored_into: Some(&self.directory),
-            };
-            if let Err(failure) =
-                archives::send_volume(api, &self.source.vault, stored, import).await
-            {
-                let cause = failure
-                    .problems
-                    .first()
-                    .map(|problem| problem.reason())
-                    .unwrap_or_default();
-                api.streams.alert(&quorate_text::clean(&format!(
-                    "warning: {} is not restored: {cause}",
-                    stored.claim.name
-                )));
+            if let Err(failure) = self.send_one(api, stored, node).await {
+                let problem = failure.problems.into_iter().next().unwrap_or_default();
+                let name = &stored.claim.name;
+                let warning = format!("warning: {name} is not restored: {}", problem.reason());
+                let next = problem.next.lines().map(|line| format!("  {line}"));
+                let text = clean_lines([warning].into_iter().chain(next));
+                api.streams.alert(text.trim_end());
                 is_whole = false;
             }
         }
         is_whole
+    }
+
+    async fn send_one(&self, api: &Api<'_>, stored: Stored<'_>, node: &str) -> Outcome<()> {
+        let Stored { point, claim, data } = stored;
+        let header = ImportVolumeHeader {
+            node: node.to_owned(),
+            cluster_id: point.cluster_id.clone(),
+            directory: self.directory.clone(),
+            claim: claim.name.clone(),
+            claim_uid: claim.uid.0.clone(),
+            for_cluster_restore: true,
+            ..ImportVolumeHeader::default()
+        };
+        let id = ImportId::new(&[point.cluster_id.as_str()], &[data], Gaps::Refuse);
+        let data = data.clone();
+        let volumes = [Volume { header, data }];
+        let imported = import::import(api, &self.source.vault, &volumes, &id, Gaps::Refuse);
+        let Imported::Refused(damage) = imported.await? else {
+            return Ok(());
+        };
+        name_lost_files(api.streams, &damage, Gaps::Refuse);
+        let command = format!("quorate volume restore {}", claim.name);
+        let next = format!(
+            "once the cluster runs, give it the data of another restore point: {command} --backup ID\n\
+             or restore the rest, with zeros in place of what is lost: {command} --backup {} --partial",
+            point.id
+        );
+        let problem = Problem::new(Code::BackupDamaged, "its backup is damaged");
+        Err(problem.next(next).into())
     }
 }
 
