@@ -3,42 +3,17 @@
 mod content;
 
 use super::attributes::{Attributes, Subject};
-use super::failure::{Limit, Result};
-use super::room::{ENTRY_BYTES, Room};
+use super::failure::{ENTRY_BYTES, Limit, Result};
+use super::instant::Replica;
+use super::room::Room;
 use super::tree::{Folder, Identity, Kind, Stamp, Status, status_of};
 use content::{Copier, Pair};
 use rustix::fs::{AtFlags, symlinkat, unlinkat};
 use rustix::io::Errno;
-use std::collections::{HashMap, HashSet};
+use quorate_volume::writers::Writers;
+use std::collections::HashMap;
 use std::ffi::{CStr, CString};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
-
-/// A file that has changed more recently can change again and keep its times. Some file systems count whole seconds.
-pub const SETTLED_AFTER: Duration = Duration::from_millis(1_500);
-
-/// What a pass must know about the writers of the source.
-pub struct Writers {
-    /// The inodes that are mapped shared and writable. A write through a mapping may leave the times as they are.
-    mapped: HashSet<u64>,
-    /// A mapping that is made later changes the times with its first write.
-    settled_before: i128,
-}
-
-impl Writers {
-    pub fn observe(mapped: impl FnOnce() -> Result<HashSet<u64>>) -> Result<Self> {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH);
-        let settled = now.unwrap_or_default().saturating_sub(SETTLED_AFTER);
-        Ok(Writers {
-            settled_before: settled.as_nanos() as i128,
-            mapped: mapped()?,
-        })
-    }
-
-    /// Whether every later change will show in the stamp.
-    fn have_left(&self, status: &Status) -> bool {
-        status.changed < self.settled_before && !self.mapped.contains(&status.identity.1)
-    }
-}
+use std::time::{Duration, Instant};
 
 /// Something that the copy has.
 struct Entry {

@@ -11,8 +11,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The free space is read again after this many bytes.
 const CHECK_EVERY: u64 = 8 << 20;
-/// What a file counts for besides its content.
-pub const ENTRY_BYTES: u64 = 4096;
 /// One in so many inodes stays free. By default, the kubelet evicts pods when less than one in 20 is.
 const INODE_RESERVE: u64 = 10;
 

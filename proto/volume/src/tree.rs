@@ -16,12 +16,41 @@ pub const MAX_DEPTH: usize = 128;
 pub const NANOSECONDS: i128 = 1_000_000_000;
 const FOLDER: OFlags = OFlags::DIRECTORY.union(OFlags::CLOEXEC);
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// Backups store the numbers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration, strum_macros::Display)]
+#[strum(serialize_all = "lowercase")]
 pub enum Kind {
-    Directory,
-    File,
-    Symlink,
-    Fifo,
+    File = 0,
+    Directory = 1,
+    Symlink = 2,
+    Fifo = 3,
+}
+
+/// A path with all that is below it. The default is the whole tree.
+#[derive(Clone, Debug, Default)]
+pub struct Selection(Vec<Vec<u8>>);
+
+impl Selection {
+    pub fn new(path: &[u8]) -> Self {
+        let names = path.split(|byte| *byte == b'/').filter(|it| !it.is_empty());
+        Selection(names.map(<[u8]>::to_vec).collect())
+    }
+
+    pub fn has(&self, path: &[CString]) -> bool {
+        path.len() >= self.0.len() && self.needs(path)
+    }
+
+    /// Whether the path is selected, or leads to what is.
+    pub fn needs(&self, path: &[CString]) -> bool {
+        self.0
+            .iter()
+            .zip(path)
+            .all(|(own, name)| own == name.as_bytes())
+    }
+}
+
+pub fn joined(path: &[CString]) -> Vec<u8> {
+    Vec::from_iter(path.iter().map(|name| name.as_bytes())).join(&b'/')
 }
 
 /// The device and the inode.
@@ -217,6 +246,12 @@ impl Folder {
         let mut flags = OFlags::RDWR | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         flags.set(OFlags::CREATE | OFlags::EXCL, is_new);
         Ok(sys::openat(&self.file, name, flags, Mode::RUSR | Mode::WUSR)?.into())
+    }
+
+    /// Makes a file on this file system that has no name, and is deleted when it is closed.
+    pub fn make_nameless(&self) -> Result<File> {
+        let flags = OFlags::TMPFILE | OFlags::RDWR | OFlags::CLOEXEC;
+        Ok(sys::openat(&self.file, c".", flags, Mode::RUSR | Mode::WUSR)?.into())
     }
 
     pub fn make_folder(&self, name: &CStr) -> Result<Folder> {

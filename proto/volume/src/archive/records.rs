@@ -1,6 +1,6 @@
 //! The records of an extended header, which hold what does not fit into a member's own header.
 
-use crate::volumes::tree::NANOSECONDS;
+use crate::tree::NANOSECONDS;
 
 pub const BLOCK: usize = 512;
 /// The most runs of data in a file with holes. The list is kept in memory.

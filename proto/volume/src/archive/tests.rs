@@ -1,7 +1,6 @@
 use super::*;
-use crate::volumes::testing::room;
-use crate::volumes::testing::{describe, populate, temp_folder};
-use crate::volumes::tree::Folder;
+use crate::testing::{describe, populate, temp_folder};
+use crate::tree::Folder;
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -19,9 +18,9 @@ fn packed(top: &Path) -> Vec<u8> {
 /// The directory, or the problem's code.
 fn unpacked(mut archive: &[u8]) -> Result<TempDir, String> {
     let (place, folder) = temp_folder();
-    let result = unpack(&mut archive, &folder, &room(&folder));
+    let result = unpack(&mut archive, &Target::new(&folder, &|_| Ok(())));
     result
-        .map(|()| place)
+        .map(|_| place)
         .map_err(|it| it.explain("unpack", "").code)
 }
 

@@ -1,9 +1,7 @@
 //! Why work on a volume's files has ended early, and the limits that end it.
 
-use crate::host::files;
 use quorate_proto::v1::{Code, Problem};
 use std::io;
-use std::path::Path;
 use std::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -18,9 +16,17 @@ pub enum Failure {
 
 pub type Result<T> = std::result::Result<T, Failure>;
 
+/// Is called before so many bytes are written to a disk, and fails if they must not be.
+pub type Spend<'a> = &'a (dyn Fn(u64) -> Result<()> + Sync);
+
+/// What a file counts for besides its content.
+pub const ENTRY_BYTES: u64 = 4096;
+
 impl From<io::Error> for Failure {
     fn from(error: io::Error) -> Self {
-        Failure::Io(error)
+        error
+            .downcast::<Problem>()
+            .map_or_else(Failure::Io, Failure::from)
     }
 }
 
@@ -43,9 +49,12 @@ impl Failure {
             Failure::Io(error) if is_full(&error) => {
                 Problem::new(Code::VolumeNoRoom, format!("cannot {task}: {error}"))
                     .at(place)
-                    .next("free some space on the node's disk")
+                    .next("free some space on that disk")
             }
-            Failure::Io(error) => files::cannot(task, Path::new(place))(error),
+            Failure::Io(error) => Problem::new(Code::File, format!("cannot {task}"))
+                .at(place)
+                .because(error.to_string())
+                .next("check the disk and its file system"),
             Failure::Problem(problem) if problem.r#where.is_empty() => problem.at(place),
             Failure::Problem(problem) => *problem,
             Failure::Stopped => {

@@ -103,6 +103,13 @@ impl Attributes {
         })
     }
 
+    /// Leaves what the present user may set without privileges.
+    pub fn make_own(&mut self) {
+        self.owner = nix::unistd::geteuid().as_raw();
+        self.group = nix::unistd::getegid().as_raw();
+        self.extended.retain(|(name, _)| name.starts_with(b"user."));
+    }
+
     /// The owner comes first, because changing it clears the setuid bit and the capabilities. No pod may be able to reach `subject`.
     pub fn apply(&self, subject: &Subject) -> Result<()> {
         let owner = Some(self.owner);
