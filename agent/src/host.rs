@@ -15,6 +15,7 @@ pub mod kubelet_settings;
 pub mod logs;
 pub mod machine;
 pub mod pending_reboot;
+pub mod priority;
 pub mod resolv_conf;
 mod router_advertisements;
 pub mod routes;

@@ -134,6 +134,7 @@ async fn dispatch(context: &Context, action: &Action) -> Done {
         Action::ChangeDirectories(order) => volumes::change_directories(context, order).await,
         Action::ChangeClaims(order) => Box::pin(claims::run(context, order)).await,
         Action::CopyVolumes(order) => volumes::copy::run(context, order).await,
+        Action::SendBackup(order) => Box::pin(volumes::backup::run(context, order)).await,
         Action::SendVolume(order) => Box::pin(volumes::transfer::send(context, order)).await,
         Action::ReceiveVolume(order) => Box::pin(volumes::transfer::receive(context, order)).await,
         Action::TakeDown(order) => drill::take_down::run(context, order).await,

@@ -84,6 +84,11 @@ impl Paths {
         self.state().join("artifacts")
     }
 
+    /// What backups remember, with one directory per claim.
+    pub fn backup_caches(&self) -> PathBuf {
+        self.state().join("backups")
+    }
+
     /// etcd snapshots, with one directory per cluster.
     pub fn snapshots(&self) -> PathBuf {
         self.state().join("snapshots")

@@ -122,6 +122,11 @@ pub async fn property(unit: &str, name: &str) -> Result<String, Problem> {
     Ok(output.stdout.trim().to_owned())
 }
 
+/// They last until the unit ends.
+pub async fn set_properties(unit: &str, properties: &[&str]) -> Result<(), Problem> {
+    systemctl(&[&["set-property", "--runtime", unit], properties].concat()).await
+}
+
 async fn systemctl(arguments: &[&str]) -> Result<(), Problem> {
     Tool::new("systemctl")
         .args(arguments.iter().copied())

@@ -56,7 +56,7 @@ tests! {
     read_only: Preflight | TryPorts | Check | ProbeEndpoint | ProbeVirtualIp | SendSnapshot | SendVolume | Discover | Collect | SurveyNetwork | ProbeNetwork | VerifySnapshot | ListMissing | PreviewCharts | SurveyKeys | ExportKeys | SurveyEntrances | TryEntrances => ReadOnly,
     trial: StartTrial | EndTrial => Test(super::pod_network::tests::a_repeated_trial_quotes_each_node_and_removes_only_its_own),
     adopt: Adopt => Test(super::kubeadm::adoption::tests::adopting_twice_records_the_same_markers),
-    drills_and_transfers: Measure | ReplacePod | ReceiveSnapshot => NeverRestarted,
+    drills_and_transfers: Measure | ReplacePod | ReceiveSnapshot | SendBackup => NeverRestarted,
     change_membership: AddMember | PromoteMember | RemoveMember => Test(membership::tests::a_second_member_joins_and_leaves),
     take_snapshot: TakeSnapshot => Test(snapshot::tests::a_snapshot_is_verified_and_saved_once),
     recover_member: RecoverMember => Test(super::etcd::tests::a_survivor_forms_a_cluster_of_one_from_its_data),

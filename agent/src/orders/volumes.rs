@@ -1,5 +1,6 @@
 //! The orders that work on the directories of volumes on this node.
 
+pub mod backup;
 pub mod copy;
 #[cfg(test)]
 pub mod tests;
@@ -9,9 +10,13 @@ use crate::context::{Context, Done, Outcome, malformed};
 use crate::paths::Paths;
 use crate::volumes::directories::Directory;
 use crate::volumes::failure::{self, Limit};
+use crate::volumes::mounts::Mounts;
+use crate::volumes::pause::Find;
+use crate::volumes::pods::{self, User};
 use crate::volumes::tree::Folder;
-use quorate_proto::v1::{ChangeDirectories, Code, Problem};
+use quorate_proto::v1::{ChangeDirectories, Claim, Code, Problem, VolumeSource};
 use std::path::{Path, PathBuf};
+use tokio::runtime::Handle;
 
 pub async fn change_directories(context: &Context, order: &ChangeDirectories) -> Done {
     let paths = context.paths.clone();
@@ -83,4 +88,41 @@ fn open_source(path: &Path) -> failure::Result<Folder> {
             .into());
     }
     Folder::top(path)
+}
+
+/// The pods that run on the claims now.
+fn users(context: &Context, claims: &[String]) -> failure::Result<Vec<User>> {
+    let finding = pods::find(&context.paths, &context.node()?.name, claims);
+    Ok(Handle::current().block_on(finding)?)
+}
+
+fn locate(context: &Context, claim: &Claim, find: Find) -> failure::Result<PathBuf> {
+    match claim.source() {
+        VolumeSource::Own | VolumeSource::Path => Ok(source_path(&context.paths, &claim.path)?),
+        VolumeSource::Driver => {
+            let users = find()?;
+            let mounts = Mounts::read()?;
+            let unmounted = || {
+                Problem::new(
+                    Code::VolumeMissing,
+                    "no pod on this node has the volume mounted",
+                )
+                .at(&claim.name)
+                .because("the volume of a CSI driver can be read only through a pod's mount")
+                .next("start its pod, then try again")
+            };
+            if users.is_empty() {
+                return Err(unmounted().into());
+            }
+            let volume =
+                Handle::current().block_on(pods::volume_of(&context.paths, &claim.name))?;
+            let found = users
+                .iter()
+                .find_map(|it| mounts.of_driver(&it.uid, &volume));
+            Ok(found.ok_or_else(unmounted)?)
+        }
+        VolumeSource::Block | VolumeSource::Unspecified => {
+            Err(malformed("the order names a volume that has no files on a node").into())
+        }
+    }
 }

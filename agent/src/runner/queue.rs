@@ -2,10 +2,10 @@
 
 use super::executor::{failed, timeout_of};
 use super::recover::{HostState, Recovery, recover as decide};
-use super::systemd::unit_of;
 use super::{Job, JobOutcome, Launcher, Runner, sealed};
 use crate::host::clock::now_ms;
 use crate::state::journal::State;
+use crate::state::order_id::unit_of;
 use quorate_proto::v1::{Order, OrderResult, OrderStatus, Problem};
 use std::sync::{Arc, Weak};
 use tokio::sync::mpsc;

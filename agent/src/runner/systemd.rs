@@ -1,6 +1,7 @@
 //! Starts transient systemd units. An order that runs in one survives a restart or an upgrade of the agent.
 
 use super::executor::timeout_of;
+use crate::host::priority::Priority;
 use crate::host::service;
 use crate::host::tool::{Tool, own_program};
 use crate::instance::Instance;
@@ -14,8 +15,6 @@ use std::time::Duration;
 const SLACK: Duration = Duration::from_secs(60);
 /// The time between SIGTERM and SIGKILL.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
-/// Downloads and imports run beside a serving node. The nice level takes the weight's place where systemd has no CPU controller.
-const BACKGROUND: [&str; 3] = ["CPUWeight=20", "IOWeight=20", "Nice=10"];
 
 /// The calls to systemd. Tests substitute a fake.
 #[tonic::async_trait]
@@ -28,10 +27,6 @@ pub trait Units: Send + Sync + 'static {
 
 pub struct Systemd {
     pub paths: Paths,
-}
-
-pub fn unit_of(id: &str) -> String {
-    format!("quorate-order-{}.service", id.to_ascii_lowercase())
 }
 
 #[tonic::async_trait]
@@ -114,12 +109,7 @@ fn arguments(
     ] {
         arguments.push(format!("--property={property}"));
     }
-    if matches!(
-        order.action,
-        Some(Action::Install(_) | Action::PrepareUpdate(_))
-    ) {
-        arguments.extend(BACKGROUND.map(|it| format!("--property={it}")));
-    }
+    arguments.extend(priority(order).iter().map(|it| format!("--property={it}")));
     arguments.extend(log.map(|log| format!("--setenv=QUORATE_LOG={log}")));
     arguments.push("--".to_owned());
     arguments.push(program.display().to_string());
@@ -132,9 +122,23 @@ fn arguments(
     arguments
 }
 
+/// Downloads, imports and backups run beside a serving node.
+fn priority(order: &Order) -> Vec<String> {
+    let mut properties = Vec::from(Priority::Background.weights().map(str::to_owned));
+    properties.push(format!("Nice={}", Priority::Background.nice()));
+    match order.action {
+        Some(Action::Install(_) | Action::PrepareUpdate(_)) => {}
+        // A weight counts only among siblings, and the pods' slice is at the top.
+        Some(Action::SendBackup(_)) => properties.push("Slice=-.slice".to_owned()),
+        _ => properties.clear(),
+    }
+    properties
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::state::order_id::unit_of;
 
     #[test]
     fn systemd_run_arguments() {

@@ -328,6 +328,15 @@ impl Agent for Service {
         Ok(Response::new(ReceiverStream::new(chunks)))
     }
 
+    type SendBackupStream = ReceiverStream<Result<quorate_proto::v1::BackupAnswer, Status>>;
+
+    async fn send_backup(
+        &self,
+        _request: Request<Streaming<quorate_proto::v1::BackupPart>>,
+    ) -> Result<Response<Self::SendBackupStream>, Status> {
+        Err(Status::unimplemented("no test sends a backup"))
+    }
+
     async fn send_snapshot(
         &self,
         request: Request<Streaming<SnapshotPart>>,

@@ -11,7 +11,9 @@ use super::tree::Folder;
 use crate::context::malformed;
 use crate::host::files;
 use crate::paths::Paths;
-use quorate_proto::v1::{Code, Consistency, Copied, DirectoryState, Problem, VolumeDirectory};
+use quorate_proto::v1::{
+    Code, Consistency, Copied, DirectoryState, ImportProgress, Problem, VolumeDirectory,
+};
 use quorate_proto::volumes::DirectoryPath;
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
@@ -26,6 +28,10 @@ const INCOMPLETE: &str = ".incomplete";
 const ROOT_WAIT: Duration = Duration::from_secs(120);
 /// A report holds the lock of an incomplete directory for an instant, and an order for all its work.
 const WORK_WAIT: Duration = Duration::from_secs(1);
+/// An import that was cancelled ends within this time.
+const CANCEL_WAIT: Duration = Duration::from_secs(45);
+/// For so long, an interrupted import waits for its command to be repeated.
+const RESUMABLE_FOR: Duration = Duration::from_secs(24 * 3600);
 
 /// Enums are stored by name, for the person who reads it.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -39,6 +45,9 @@ struct Record {
     consistency: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     paused_ms: Option<u64>,
+    /// An import can continue after so many bytes of its files' contents.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    imported_bytes: Option<u64>,
 }
 
 impl Record {
@@ -114,6 +123,7 @@ impl Directory {
         Ok(Copied {
             consistency: record.consistency().into(),
             paused_ms: record.paused_ms.unwrap_or_default(),
+            at_common_instant: false,
         })
     }
 
@@ -141,13 +151,67 @@ impl Directory {
         };
         files::write_json(&self.record_path(), &record)
             .inspect_err(|_| files::remove_if_empty(&self.incomplete()))?;
-        Ok(Some(Draft {
+        self.draft(record, lock).map(Some)
+    }
+
+    fn draft(&self, record: Record, lock: Lock) -> Result<Draft> {
+        Ok(Draft {
             folder: Folder::top(&self.incomplete())?,
             directory: self.clone(),
             record,
-            is_published: false,
+            is_kept: false,
             _lock: lock,
-        }))
+        })
+    }
+
+    /// How far earlier imports have got.
+    pub fn progress(&self, wanted: &VolumeDirectory) -> Result<ImportProgress> {
+        let _ended =
+            exists(&self.incomplete())?.then(|| self.lock(&self.incomplete(), CANCEL_WAIT));
+        let record = self.record()?.unwrap_or_default();
+        let is_whole = self.is_whole()?;
+        let is_used =
+            is_whole && (record.state() != wanted.state() || self.check_unused().is_err());
+        let is_resumable = exists(&self.incomplete())? && !is_whole;
+        Ok(ImportProgress {
+            whole: is_whole && !is_used,
+            used: is_used,
+            bytes: record.imported_bytes.filter(|_| is_resumable).unwrap_or(0),
+        })
+    }
+
+    /// Continues an import that has got at least so far.
+    pub fn resume(&self, bytes: u64) -> Result<Draft> {
+        let lock = self.lock(&self.incomplete(), WORK_WAIT)?;
+        let record = self.record()?.filter(|it| it.imported_bytes >= Some(bytes));
+        self.draft(
+            record.ok_or_else(|| in_use("another import has begun anew"))?,
+            lock,
+        )
+    }
+
+    /// Deletes the claim's other imports that were interrupted, whose room this one may need.
+    pub fn discard_other_imports(&self, paths: &Paths) -> Result<()> {
+        let Some(own) = DirectoryPath::parse(&self.name) else {
+            return Ok(());
+        };
+        for entry in files::entries(&self.root)? {
+            let name = entry
+                .strip_suffix(INCOMPLETE)
+                .filter(|it| it.starts_with(own.claim_uid));
+            let other =
+                name.and_then(|name| Directory::at(paths, &format!("{}/{name}", own.root)).ok());
+            if let Some(other) = other.filter(|it| it.name != self.name)
+                && other
+                    .record()?
+                    .is_some_and(|it| it.imported_bytes.is_some())
+                && !locks::is_held(&other.incomplete())?
+                && !exists(&other.path)?
+            {
+                other.delete()?;
+            }
+        }
+        Ok(())
     }
 
     /// Makes it empty and writable for every user of a pod, unless it exists.
@@ -225,12 +289,23 @@ impl Directory {
         Ok(())
     }
 
-    /// `None` without a record, and while an order works on it.
+    fn awaits_resumption(&self, record: &Record) -> bool {
+        let written = self.record_path().metadata().and_then(|it| it.modified());
+        let age = written.ok().and_then(|it| it.elapsed().ok());
+        record.imported_bytes.is_some()
+            && age.is_some_and(|it| it < RESUMABLE_FOR)
+            && self.incomplete().exists()
+    }
+
+    /// `None` without a record, and while an order works on it or may continue to.
     fn view(&self) -> Result<Option<VolumeDirectory>> {
         // In this order, a rename in between is not taken for an interruption.
         let is_worked_on = locks::is_held(&self.incomplete())?;
         let is_whole = exists(&self.path)?;
-        let Some(record) = self.record()?.filter(|_| is_whole || !is_worked_on) else {
+        let Some(record) = self
+            .record()?
+            .filter(|it| is_whole || !(is_worked_on || self.awaits_resumption(it)))
+        else {
             return Ok(None);
         };
         let state = match is_whole {
@@ -249,12 +324,12 @@ impl Directory {
     }
 }
 
-/// A directory that is being filled. Unless it is published, it is removed when it is dropped.
+/// A directory that is being filled. Unless it is published or kept, it is removed when it is dropped.
 pub struct Draft {
     pub folder: Folder,
     directory: Directory,
     record: Record,
-    is_published: bool,
+    is_kept: bool,
     _lock: Lock,
 }
 
@@ -276,20 +351,43 @@ impl Draft {
         Ok(rustix::fs::syncfs(&self.folder.file)?)
     }
 
+    /// Lets a later import continue after so many bytes, which have been written.
+    pub fn checkpoint(&self, bytes: u64) -> Result<()> {
+        self.sync()?;
+        let record = Record {
+            imported_bytes: Some(bytes),
+            ..self.record.clone()
+        };
+        Ok(files::write_json(&self.directory.record_path(), &record)?)
+    }
+
+    /// Leaves it for the import that continues at its checkpoint.
+    pub fn keep(mut self) {
+        self.is_kept = true;
+    }
+
     /// Gives it its final name. Its content must be synced.
     pub fn publish(mut self) -> Result<()> {
+        if self
+            .directory
+            .record()?
+            .is_some_and(|it| it.imported_bytes.is_some())
+        {
+            self.record.imported_bytes = None;
+            files::write_json(&self.directory.record_path(), &self.record)?;
+        }
         let root = self.directory.lock_root()?;
         let renamed = files::rename(&self.path(), &self.directory.path);
         // Dropping the draft takes this lock again.
         drop(root);
-        self.is_published = renamed.is_ok();
+        self.is_kept = renamed.is_ok();
         Ok(renamed?)
     }
 }
 
 impl Drop for Draft {
     fn drop(&mut self) {
-        if !self.is_published
+        if !self.is_kept
             && let Err(failure) = self.directory.discard()
         {
             tracing::warn!(?failure, "cannot remove an incomplete directory");

@@ -8,12 +8,12 @@ use super::instant::Replica;
 use super::room::Room;
 use super::tree::{Folder, Identity, Kind, Stamp, Status, status_of};
 use content::{Copier, Pair};
+use quorate_volume::writers::Writers;
 use rustix::fs::{AtFlags, symlinkat, unlinkat};
 use rustix::io::Errno;
-use quorate_volume::writers::Writers;
 use std::collections::HashMap;
 use std::ffi::{CStr, CString};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 /// Something that the copy has.
 struct Entry {
@@ -48,8 +48,17 @@ impl Mirror {
         })
     }
 
-    /// The copy equals the source afterwards if nothing has written that meanwhile.
-    pub fn pass(&mut self, writers: &Writers, limit: &Limit) -> Result<()> {
+    /// Whether the source has the names and the stamps that the last pass has found. It takes as long for either answer.
+    pub fn is_current(&self, limit: &Limit) -> Result<bool> {
+        match &self.top {
+            Some(top) => is_current(&self.source.again()?, top, limit),
+            None => Ok(false),
+        }
+    }
+}
+
+impl Replica for Mirror {
+    fn pass(&mut self, writers: &Writers, limit: &Limit) -> Result<()> {
         if self.is_torn {
             self.top = None;
             for name in self.target.names()? {
@@ -76,20 +85,23 @@ impl Mirror {
         Ok(())
     }
 
-    pub fn source(&self) -> &Folder {
+    fn source(&self) -> &Folder {
         &self.source
     }
 
-    pub fn sync(&self) -> Result<()> {
+    /// The kernel makes a writer wait while much is unwritten.
+    fn settle(&mut self, _: &Limit) -> Result<()> {
         Ok(rustix::fs::syncfs(&self.target.file)?)
     }
 
-    /// Whether the source has the names and the stamps that the last pass has found. It takes as long for either answer.
-    pub fn is_current(&self, limit: &Limit) -> Result<bool> {
-        match &self.top {
-            Some(top) => is_current(&self.source.again()?, top, limit),
-            None => Ok(false),
-        }
+    fn last_pass(&mut self, writers: &Writers, limit: &Limit) -> Result<bool> {
+        self.pass(writers, limit)?;
+        self.is_current(limit)
+    }
+
+    /// It does not give up, because the next pass would then start from nothing.
+    fn rehearse(&mut self, writers: &Writers, limit: &Limit, _: Instant) -> Result<()> {
+        self.last_pass(writers, limit).map(drop)
     }
 }
 

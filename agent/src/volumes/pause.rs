@@ -131,6 +131,10 @@ impl Pods for Pause<'_> {
         )
     }
 
+    fn are_held(&self) -> bool {
+        !self.duty.owed.is_empty()
+    }
+
     fn freeze(&mut self, at_most: Duration, limit: &Limit) -> Result<()> {
         let containers = self.writers().flat_map(|it| it.cgroup.containers());
         // One that somebody else has frozen must stay so.

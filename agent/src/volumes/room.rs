@@ -31,6 +31,11 @@ impl Room {
         })
     }
 
+    /// What may be written.
+    pub fn spare_bytes(&self) -> Result<u64> {
+        Ok(free_bytes(&fstatvfs(&self.on)?).saturating_sub(self.reserve))
+    }
+
     pub fn require(&self, bytes: u64) -> Result<()> {
         let disk = fstatvfs(&self.on)?;
         let free = free_bytes(&disk);

@@ -119,15 +119,22 @@ impl<'a> Backup<'a> {
 
     /// Sends what has changed since the last pass.
     pub fn pass(&mut self, writers: &Writers, limit: &Limit) -> Result<()> {
+        self.discard_clones();
         self.settle(limit)?;
         self.walk(writers, None, limit)
     }
 
     /// Sets aside what has changed, as fast as it can, and sends nothing. Returns whether the tree has rested meanwhile.
     pub fn capture(&mut self, writers: &Writers, limit: &Limit) -> Result<bool> {
+        self.discard_clones();
         let pause = Pause::since(writers::now());
         self.walk(writers, Some(&pause), limit)?;
         Ok(pause.has_held())
+    }
+
+    /// The last capture is incomplete afterwards, so a pass or another capture has to follow.
+    pub fn discard_clones(&mut self) {
+        self.spool.take_clones();
     }
 
     fn walk(&mut self, writers: &Writers, pause: Option<&Pause>, limit: &Limit) -> Result<()> {

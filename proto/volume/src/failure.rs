@@ -51,10 +51,9 @@ impl Failure {
                     .at(place)
                     .next("free some space on that disk")
             }
-            Failure::Io(error) => Problem::new(Code::File, format!("cannot {task}"))
-                .at(place)
-                .because(error.to_string())
-                .next("check the disk and its file system"),
+            Failure::Io(error) => {
+                Problem::new(Code::File, format!("cannot {task}: {error}")).at(place)
+            }
             Failure::Problem(problem) if problem.r#where.is_empty() => problem.at(place),
             Failure::Problem(problem) => *problem,
             Failure::Stopped => {

@@ -319,7 +319,7 @@ pub(crate) fn of<'a>(order: &'a Order, action: &'a Action) -> Vec<Step<'a>> {
         Action::ChangeDirectories(it) => volumes::change_directories(it),
         Action::ChangeClaims(it) => api(steps![RequireClaim, volumes::change_claims(it)]),
         Action::CopyVolumes(it) => volumes::copy(it),
-        Action::SendVolume(_) => steps![Work(50, 2_000)],
+        Action::SendVolume(_) | Action::SendBackup(_) => steps![Work(50, 2_000)],
         Action::ReceiveVolume(it) => volumes::receive(it),
 
         // Other objects in the Kubernetes API

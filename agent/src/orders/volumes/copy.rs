@@ -1,21 +1,18 @@
 //! Copies volumes into new directories while their pods run.
 
-use super::{on_thread, open_source, source_path};
+use super::{locate, on_thread, open_source, users};
 use crate::context::{Context, Done, Outcome, malformed};
 use crate::paths::Paths;
 use crate::volumes::directories::{Directory, Draft};
 use crate::volumes::failure::{Limit, Result};
 use crate::volumes::mirror::Mirror;
-use crate::volumes::mounts::Mounts;
 use crate::volumes::pause::{Find, Pause};
 use crate::volumes::room::Room;
 use crate::volumes::tree::Folder;
-use crate::volumes::{guard, instant, pods, usage};
-use quorate_proto::v1::{Claim, Code, Copied, CopyVolumes, Problem, VolumeDirectory, VolumeSource};
+use crate::volumes::{guard, instant, usage};
+use quorate_proto::v1::{Claim, Code, Copied, CopyVolumes, Problem, VolumeDirectory};
 use std::collections::BTreeMap;
-use std::path::PathBuf;
 use std::time::Duration;
-use tokio::runtime::Handle;
 
 pub async fn run(context: &Context, order: &CopyVolumes) -> Done {
     let context = context.clone();
@@ -23,10 +20,7 @@ pub async fn run(context: &Context, order: &CopyVolumes) -> Done {
     let copied = on_thread(move |limit| {
         let claims = order.volumes.iter().filter_map(|it| it.claim.as_ref());
         let names = Vec::from_iter(claims.map(|it| it.name.clone()));
-        let find = || {
-            let finding = pods::find(&context.paths, &context.node()?.name, &names);
-            Ok(Handle::current().block_on(finding)?)
-        };
+        let find = || users(&context, &names);
         let copied = copy(&context, &order, &find, limit);
         copied.map_err(|failure| failure.explain("copy a volume", &names.join(", ")))
     });
@@ -84,7 +78,9 @@ pub(super) fn copy(
     });
     // The sources close with the mirrors, so that the kubelet can unmount them.
     let copied = instant::Copy {
-        mirrors: &mut mirrors.collect::<Result<Vec<_>>>()?,
+        peers: None,
+        set_priority: &drop,
+        replicas: &mut mirrors.collect::<Result<Vec<_>>>()?,
         pods: &mut Pause::new(context, find, guard::launch_in_unit)?,
         limit,
         max_pause: Duration::from_millis(order.max_pause_ms.into()),
@@ -125,37 +121,6 @@ fn existing(volumes: &[Volume]) -> Result<Option<Copied>> {
     }
     whole.iter().try_for_each(|it| it.delete())?;
     Ok(None)
-}
-
-fn locate(context: &Context, claim: &Claim, find: Find) -> Result<PathBuf> {
-    match claim.source() {
-        VolumeSource::Own | VolumeSource::Path => Ok(source_path(&context.paths, &claim.path)?),
-        VolumeSource::Driver => {
-            let users = find()?;
-            let mounts = Mounts::read()?;
-            let unmounted = || {
-                Problem::new(
-                    Code::VolumeMissing,
-                    "no pod on this node has the volume mounted",
-                )
-                .at(&claim.name)
-                .because("the volume of a CSI driver can be read only through a pod's mount")
-                .next("start its pod, then try again")
-            };
-            if users.is_empty() {
-                return Err(unmounted().into());
-            }
-            let volume =
-                Handle::current().block_on(pods::volume_of(&context.paths, &claim.name))?;
-            let found = users
-                .iter()
-                .find_map(|it| mounts.of_driver(&it.uid, &volume));
-            Ok(found.ok_or_else(unmounted)?)
-        }
-        VolumeSource::Block | VolumeSource::Unspecified => {
-            Err(malformed("the order names a volume that has no files on a node").into())
-        }
-    }
 }
 
 /// Copies on one file system need their room together.

@@ -172,7 +172,9 @@ async fn a_volume_is_received_only_whole_and_with_room() {
     let source = paths.at("/source");
     let mut whole = Vec::new();
     populate(&source);
-    archive::pack(&Folder::top(&source).unwrap(), &mut whole).unwrap();
+    let mut compressing = archive::compressing(&mut whole).unwrap();
+    archive::pack(&Folder::top(&source).unwrap(), &mut compressing).unwrap();
+    compressing.finish().unwrap();
     let receive = async |bytes: &[u8], error: Option<Problem>, used_bytes| {
         let wanted = VolumeDirectory {
             used_bytes,
@@ -182,12 +184,14 @@ async fn a_volume_is_received_only_whole_and_with_room() {
             .chunks(1_000)
             .map(|it| Ok(it.to_vec()))
             .chain(error.map(Err));
-        let filled = transfer::fill(&paths, &wanted, async { Ok(tokio_stream::iter(chunks)) });
+        let filled = transfer::fill(&paths, &wanted, None, async {
+            Ok(tokio_stream::iter(chunks))
+        });
         filled.await.map_err(|problem| problem.code)
     };
     let cut_off = Problem::new(Code::NoAnswer, "cut off");
     for (bytes, error, used_bytes, code) in [
-        (&whole[..whole.len() - 512], None, None, "volume-damaged"),
+        (&whole[..whole.len() - 20], None, None, "volume-damaged"),
         (&whole[..], Some(cut_off), None, "volume-damaged"),
         (&whole[..], None, Some(u64::MAX), "volume-no-room"),
     ] {

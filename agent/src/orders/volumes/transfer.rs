@@ -7,16 +7,19 @@ use crate::link::failure::LinkFailure;
 use crate::orders::snapshot::send::upload;
 use crate::paths::Paths;
 use crate::state::identity::{AgentIdentity, not_enrolled};
-use crate::volumes::archive::{pack, unpack};
+use crate::volumes::archive::{Target, compressing, decompressing, pack, unpack};
 use crate::volumes::directories::{Directory, Draft};
 use crate::volumes::failure::{self, Limit};
 use crate::volumes::room::Room;
+use crate::volumes::usage;
 use quorate_proto::limits::ARTIFACT_CHUNK_BYTES;
 use quorate_proto::v1::agent_client::AgentClient;
 use quorate_proto::v1::{
-    Code, Problem, ReceiveVolume, ReceiveVolumeRequest, SendVolume, VolumeDirectory,
+    Code, Problem, ReceiveVolume, ReceiveVolumeRequest, Resumption, SendVolume, VolumeDirectory,
 };
 use std::io::{self, BufRead, BufWriter, Cursor, Read, Write};
+use std::sync::atomic::Ordering;
+use std::sync::mpsc::RecvTimeoutError;
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio_stream::{Stream, StreamExt};
@@ -25,6 +28,8 @@ use tokio_stream::{Stream, StreamExt};
 const STALL: Duration = Duration::from_secs(300);
 /// The chunks between the thread and the call.
 const QUEUE: usize = 8;
+/// The disk writes meanwhile, so this also leaves little for the last sync.
+const CHECKPOINT_EVERY: Duration = Duration::from_secs(2);
 const RECEIVE: &str = "receive a volume";
 
 pub async fn send(context: &Context, order: &SendVolume) -> Done {
@@ -32,8 +37,12 @@ pub async fn send(context: &Context, order: &SendVolume) -> Done {
     upload(&context.paths, &order.transfer, async |chunks| {
         let (sender, mut packed) = mpsc::channel(QUEUE);
         let packing = on_thread(move |_| {
-            let mut out = BufWriter::with_capacity(ARTIFACT_CHUNK_BYTES, ChunkWriter(sender));
-            pack(&open_source(&path)?, &mut out)
+            let mut out = compressing(BufWriter::with_capacity(
+                ARTIFACT_CHUNK_BYTES,
+                ChunkWriter(sender),
+            ))?;
+            pack(&open_source(&path)?, &mut out)?;
+            failure::Result::Ok(out.finish()?.flush()?)
         });
         while let Some(chunk) = unless_stalled(packed.recv()).await? {
             if !unless_stalled(chunks.send(chunk)).await? {
@@ -51,6 +60,12 @@ pub async fn send(context: &Context, order: &SendVolume) -> Done {
 pub async fn receive(context: &Context, order: &ReceiveVolume) -> Done {
     let wanted = order.directory.as_ref();
     let wanted = wanted.ok_or_else(|| malformed("the order names no directory"))?;
+    if order.resumption.is_some_and(|it| it.only_asks) {
+        let (directory, asked) = (Directory::at(&context.paths, &wanted.path)?, wanted.clone());
+        let progress = on_thread(move |_| directory.progress(&asked)).await;
+        let progress = progress.map_err(|failure| failure.explain(RECEIVE, &wanted.path))?;
+        return Ok(Outcome::with(|result| result.imported = Some(progress)));
+    }
     let request = ReceiveVolumeRequest {
         transfer: order.transfer.clone(),
         order: match order.transfer.is_empty() {
@@ -58,7 +73,13 @@ pub async fn receive(context: &Context, order: &ReceiveVolume) -> Done {
             false => String::new(),
         },
     };
-    fill(&context.paths, wanted, download(&context.paths, request)).await?;
+    fill(
+        &context.paths,
+        wanted,
+        order.resumption,
+        download(&context.paths, request),
+    )
+    .await?;
     Ok(Outcome::done())
 }
 
@@ -80,26 +101,30 @@ async fn download(
 pub(super) async fn fill<S: Stream<Item = Result<Vec<u8>, Problem>> + Unpin>(
     paths: &Paths,
     wanted: &VolumeDirectory,
+    resumption: Option<Resumption>,
     download: impl Future<Output = Result<S, Problem>>,
 ) -> Result<(), Problem> {
     let explain = |failure: failure::Failure| failure.explain(RECEIVE, &wanted.path);
     let directory = Directory::at(paths, &wanted.path)?;
     let record = wanted.clone();
     let paths = paths.clone();
-    let begun = on_thread(move |_| begin(&paths, &directory, &record)).await;
+    let skip_bytes = resumption.map(|it| it.skip_bytes);
+    let begun =
+        on_thread(move |_| begin(&paths, &directory, &record, skip_bytes.unwrap_or(0))).await;
     let Some((draft, room)) = begun.map_err(explain)? else {
         return Ok(());
     };
-    let mut chunks = unless_stalled(download).await??;
     let (sender, received) = mpsc::channel(QUEUE);
-    let unpacking = on_thread(move |limit| unpack_and_publish(received, draft, &room, limit));
+    let unpacking =
+        on_thread(move |limit| unpack_and_publish(received, draft, &room, skip_bytes, limit));
+    let mut chunks = unless_stalled(download).await??;
     while let Some(chunk) = unless_stalled(chunks.next())
         .await
         .unwrap_or_else(|it| Some(Err(it)))
     {
         if let Err(problem) = &chunk {
             let problem = broken(problem).at(&wanted.path);
-            // The thread removes what it has written.
+            // The thread removes what it has written, or records how far it has got.
             drop(sender);
             let _ = unless_stalled(unpacking).await;
             return Err(problem);
@@ -117,19 +142,36 @@ fn begin(
     paths: &Paths,
     directory: &Directory,
     wanted: &VolumeDirectory,
+    skip_bytes: u64,
 ) -> failure::Result<Option<(Draft, Room)>> {
-    let Some(draft) = directory.begin(wanted)? else {
+    directory.discard_other_imports(paths)?;
+    let draft = match skip_bytes {
+        0 => directory.begin(wanted)?,
+        bytes => Some(directory.resume(bytes)?),
+    };
+    let Some(draft) = draft else {
         return Ok(None);
     };
     let room = Room::of(paths, &draft.folder)?;
-    room.require(wanted.used_bytes.unwrap_or_default())?;
+    let written = match skip_bytes {
+        0 => 0,
+        _ => usage::of(&draft.folder, &Limit::default())?,
+    };
+    room.require(
+        wanted
+            .used_bytes
+            .unwrap_or_default()
+            .saturating_sub(written),
+    )?;
     Ok(Some((draft, room)))
 }
 
+/// With `skip_bytes`, an archive that is cut off leaves a draft with which another order can continue.
 fn unpack_and_publish(
     chunks: mpsc::Receiver<Option<Vec<u8>>>,
     draft: Draft,
     room: &Room,
+    skip_bytes: Option<u64>,
     limit: &Limit,
 ) -> failure::Result<()> {
     let mut input = ChunkReader {
@@ -137,16 +179,55 @@ fn unpack_and_publish(
         present: Cursor::default(),
         has_ended: false,
     };
-    let unpacked = unpack(&mut input, &draft.folder, room);
+    let spend = |bytes| room.spend(bytes);
+    let target = Target {
+        skip_bytes: skip_bytes.filter(|it| *it > 0),
+        ..Target::new(&draft.folder, &spend)
+    };
+    let checkpoint = || match skip_bytes {
+        Some(skipped) => draft.checkpoint(skipped.max(target.done_bytes.load(Ordering::Acquire))),
+        None => draft.sync(),
+    };
+    let unpacked = beside(checkpoint, || {
+        unpack(&mut decompressing(&mut input)?, &target)
+    });
+    let is_cut_off = input.has_ended;
     // The call ends now, and not after the draft is removed.
     drop(input);
-    unpacked?;
+    if let Err(failure) = unpacked {
+        if is_cut_off && skip_bytes.is_some() && checkpoint().is_ok() {
+            draft.keep();
+        }
+        return Err(failure);
+    }
     draft.sync()?;
     limit.check()?;
     draft.publish()
 }
 
-async fn unless_stalled<T>(step: impl Future<Output = T>) -> Result<T, Problem> {
+/// Repeats the checkpoint on another thread while the work runs. Only the first sync after a failed write reports that.
+fn beside<T>(
+    checkpoint: impl Fn() -> failure::Result<()> + Send,
+    work: impl FnOnce() -> failure::Result<T>,
+) -> failure::Result<T> {
+    let (running, ended) = std::sync::mpsc::channel::<()>();
+    std::thread::scope(|scope| {
+        let repeating = scope.spawn(move || {
+            while ended.recv_timeout(CHECKPOINT_EVERY) == Err(RecvTimeoutError::Timeout) {
+                checkpoint()?;
+            }
+            failure::Result::Ok(())
+        });
+        let done = work();
+        drop(running);
+        repeating
+            .join()
+            .unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
+        done
+    })
+}
+
+pub(super) async fn unless_stalled<T>(step: impl Future<Output = T>) -> Result<T, Problem> {
     tokio::time::timeout(STALL, step).await.map_err(|_| {
         let what = format!(
             "the transfer of the volume has made no progress for {} s",
@@ -189,29 +270,14 @@ struct ChunkReader {
     has_ended: bool,
 }
 
-impl BufRead for ChunkReader {
-    fn fill_buf(&mut self) -> io::Result<&[u8]> {
-        while !self.has_ended && self.present.fill_buf()?.is_empty() {
-            match self
-                .chunks
-                .blocking_recv()
-                .ok_or(io::ErrorKind::BrokenPipe)?
-            {
-                Some(chunk) => self.present = Cursor::new(chunk),
-                None => self.has_ended = true,
-            }
-        }
-        self.present.fill_buf()
-    }
-
-    fn consume(&mut self, amount: usize) {
-        self.present.consume(amount);
-    }
-}
-
 impl Read for ChunkReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.fill_buf()?;
+        while !self.has_ended && self.present.fill_buf()?.is_empty() {
+            let next = self.chunks.blocking_recv();
+            self.has_ended = !matches!(next, Some(Some(_)));
+            let chunk = next.ok_or(io::ErrorKind::BrokenPipe)?;
+            self.present = Cursor::new(chunk.unwrap_or_default());
+        }
         self.present.read(buffer)
     }
 }

@@ -1,8 +1,8 @@
 use super::*;
-use crate::volumes::mirror::SETTLED_AFTER;
+use crate::volumes::mirror::Mirror;
 use crate::volumes::pause::writable_inodes;
 use crate::volumes::testing::{describe, populate, room, temp_folder};
-use crate::volumes::tree::Folder;
+use quorate_volume::writers::SETTLED_AFTER;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Write};
@@ -38,6 +38,10 @@ impl Pods for Fake<'_> {
                 .command
                 .map(|it| vec![Run::observe(&[it.to_owned()], || shell(self.source, it)).1]),
         })
+    }
+
+    fn are_held(&self) -> bool {
+        false
     }
 
     fn freeze(&mut self, _: Duration, _: &Limit) -> Result<()> {
@@ -87,12 +91,58 @@ fn mirror(from: Folder, to: &Folder) -> Mirror {
 
 fn run(mirror: Mirror, pods: &mut Fake, max_pause: Duration) -> Result<Copied> {
     Copy {
-        mirrors: &mut [mirror],
+        replicas: &mut [mirror],
         pods,
+        peers: None,
+        set_priority: &drop,
         limit: &Limit::default(),
         max_pause,
     }
     .run()
+}
+
+/// Peers that never reach one stage.
+struct Late(Option<BackupStage>, Mutex<Vec<BackupStage>>);
+
+impl Peers for Late {
+    fn reach(&self, stage: BackupStage) -> Result<()> {
+        self.1.lock().unwrap().push(stage);
+        Ok(())
+    }
+
+    fn have_reached(&self, stage: BackupStage, _: &Limit) -> Result<bool> {
+        Ok(self.0 != Some(stage))
+    }
+}
+
+#[test]
+fn a_copy_goes_on_alone_when_its_peers_are_late_and_says_so() {
+    use BackupStage::{Alone, Frozen, Prepared, Ready, Sent};
+    for (missed, expected) in [
+        (None, &[Sent, Prepared, Ready, Frozen][..]),
+        (Some(Prepared), &[Sent, Prepared, Alone]),
+        (Some(Frozen), &[Sent, Prepared, Ready, Frozen, Alone]),
+    ] {
+        let ((source, from), (_target, to), turn) = (temp_folder(), temp_folder(), Mutex::new(()));
+        let (peers, mut pods) = (
+            Late(missed, Mutex::default()),
+            fake(source.path(), &turn, None),
+        );
+        let copied = Copy {
+            replicas: &mut [mirror(from, &to)],
+            pods: &mut pods,
+            peers: Some(&peers),
+            set_priority: &drop,
+            limit: &Limit::default(),
+            max_pause: LONG,
+        }
+        .run()
+        .unwrap();
+        assert_eq!(copied.consistency(), Consistency::Paused);
+        assert_eq!(copied.at_common_instant, missed.is_none());
+        assert_eq!(*peers.1.lock().unwrap(), expected);
+        assert_eq!(pods.calls, ["prepare", "freeze", "thaw", "finish"]);
+    }
 }
 
 /// Changes one of a few names at random. Most attempts meet the wrong kind of file, and fail.

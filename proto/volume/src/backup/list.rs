@@ -44,6 +44,7 @@ pub fn store(top: &Known, listings: &Listings, store: &Store, limit: &Limit) -> 
         let extents = writer.end_level()?;
         if let [only] = extents[..] {
             writer.list.root.extent = only;
+            store.send(&mut writer.draft)?;
             return Ok(writer.list);
         }
         writer.list.root.levels += 1;
@@ -125,10 +126,9 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// The next level needs the places of this one's chunks, so their pack is sent.
     fn end_level(&mut self) -> Result<Vec<Extent>> {
         self.cut(0)?;
-        self.store.send(&mut self.draft)?;
+        self.store.place(&mut self.draft);
         let chunks = std::mem::take(&mut self.chunks).into_iter();
         let extents: Vec<_> = chunks
             .map(|(id, size)| self.extent(id, size))

@@ -4,12 +4,13 @@ use super::cache::Cache;
 use super::index::{ChunkId, Index, Key, Purpose};
 use crate::archive::LEVEL;
 use crate::failure::Result;
-use crate::format::{Extent, MAX_PACK_BYTES, MAX_PACK_CHUNKS, PACK_BYTES};
+use crate::format::{Extent, MAX_PACK_BYTES, MAX_PACK_CHUNKS, PACK_BYTES, twin};
 use quorate_proto::packs::PackId;
 use quorate_proto::sync::lock;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Cursor;
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering};
 use zstd::bulk::Compressor;
 
 /// The location, as a node reaches it.
@@ -25,7 +26,7 @@ pub trait Site: Sync {
 struct Place {
     pack: u32,
     offset: u32,
-    /// It is 0 until the chunk's pack is complete.
+    /// It is 0 until the chunk is placed.
     length: u32,
 }
 
@@ -40,6 +41,8 @@ struct Places {
 pub struct Draft {
     content: Vec<u8>,
     index: Index,
+    /// It is chosen when the places of the chunks are first needed.
+    id: Option<PackId>,
     compressor: Option<Compressor<'static>>,
 }
 
@@ -89,8 +92,7 @@ pub struct Store<'a> {
     places: Mutex<Places>,
     /// Each thread has its own, so that the chunks of a file stay together.
     drafts: Vec<Mutex<Draft>>,
-    /// Only one pack is sent at a time.
-    next_pack: Mutex<PackId>,
+    next_pack: AtomicU64,
 }
 
 impl<'a> Store<'a> {
@@ -101,7 +103,7 @@ impl<'a> Store<'a> {
             site,
             places: Mutex::default(),
             drafts: Vec::from_iter((0..threads).map(|_| Mutex::default())),
-            next_pack: Mutex::new(PackId(rand::random())),
+            next_pack: AtomicU64::new(rand::random()),
         }
     }
 
@@ -150,7 +152,7 @@ impl<'a> Store<'a> {
         chunks.len() > before
     }
 
-    /// `None` until the chunk's pack is complete.
+    /// `None` until the chunk is placed.
     pub fn extent(&self, id: ChunkId, size: u32) -> Option<Extent> {
         let places = lock(&self.places);
         let place = places.chunks.get(&id).filter(|it| it.length > 0)?;
@@ -196,25 +198,34 @@ impl<'a> Store<'a> {
         self.send(&mut last)
     }
 
+    /// Makes the places of the draft's chunks known, and returns the ID that it will have.
+    pub fn place(&self, draft: &mut Draft) -> PackId {
+        let ids = match draft.index.purpose {
+            Purpose::Data => 1,
+            Purpose::List => 2,
+        };
+        let pack = *(draft.id)
+            .get_or_insert_with(|| PackId(self.next_pack.fetch_add(ids, Ordering::Relaxed)));
+        self.learn(pack, &draft.index);
+        pack
+    }
+
     /// Leaves the draft empty.
     pub fn send(&self, draft: &mut Draft) -> Result<()> {
         if draft.content.is_empty() {
             return Ok(());
         }
-        let mut next = lock(&self.next_pack);
-        let mut send = |index: &Index| {
-            let pack = *next;
-            *next = PackId(pack.0.wrapping_add(1));
+        let pack = self.place(draft);
+        let send = |pack, index: &Index| {
             let sealed = index.seal(&self.key, pack);
             self.cache.keep_index(pack, &sealed);
-            self.site.send(pack, &draft.content, sealed).map(|()| pack)
+            self.site.send(pack, &draft.content, sealed)
         };
-        let pack = send(&draft.index)?;
+        send(pack, &draft.index)?;
         if draft.index.purpose == Purpose::List {
-            // This is the twin, which has the next ID.
-            send(&Index::default())?;
+            send(twin(pack), &Index::default())?;
         }
-        self.learn(pack, &draft.index);
+        draft.id = None;
         draft.content.clear();
         draft.index.chunks.clear();
         Ok(())

@@ -181,6 +181,16 @@ impl Agent for Proxy {
         client.receive_volume(request.into_inner()).await
     }
 
+    type SendBackupStream = Streaming<quorate_proto::v1::BackupAnswer>;
+
+    async fn send_backup(
+        &self,
+        request: Request<Streaming<quorate_proto::v1::BackupPart>>,
+    ) -> Result<Response<Self::SendBackupStream>, Status> {
+        let parts = request.into_inner().filter_map(Result::ok);
+        self.client().await?.send_backup(parts).await
+    }
+
     async fn send_snapshot(
         &self,
         request: Request<Streaming<SnapshotPart>>,
