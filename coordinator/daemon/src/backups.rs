@@ -1,13 +1,15 @@
 //! Takes the restore points of the clusters that have `backups`, on their schedule or on request.
 //!
 //! Each such cluster is a `target` with a `runner`, which gives the facts to its [`quorate_setup::backup::site::Site`] and renews its heartbeat. `contents` gets
-//! what a point holds from the nodes and the store, and `received` reads a node's stream. `location` refuses a directory that would be lost
-//! with the machine.
+//! what a point holds from the nodes and the store, and `received` reads a node's stream. A `session` backs up an application's volumes,
+//! whose orders wait for each other in a `meeting`. `location` refuses a directory that would be lost with the machine.
 
 mod contents;
 pub mod location;
+mod meeting;
 mod received;
 mod runner;
+mod session;
 mod target;
 
 use crate::application::OffSite;
@@ -22,6 +24,8 @@ use quorate_planner::history::age::Observer;
 use quorate_planner::model::SteadyClock;
 use quorate_proto::sync::lock;
 use quorate_proto::v1::{BackUpVolumesRequest, BackUpVolumesResponse, Code, Problem};
+use quorate_setup::backup::scrub::Extent;
+use quorate_setup::backup::site::Request;
 use quorate_setup::config::Config;
 use quorate_state::ClusterRecord;
 use quorate_state::backups::volume_backup;
@@ -138,8 +142,15 @@ impl Backups {
             true => Coverage::default(),
             false => engine.volume_coverage(&record, &request.claims).await?,
         };
-        let uids = Vec::from_iter(named.claims().map(|(claim, _)| claim.uid.clone()));
-        let outcome = runner.request(who, uids).await?;
+        let wanted = Request {
+            claims: Vec::from_iter(named.claims().map(|(claim, _)| claim.uid.clone())),
+            check: if request.check {
+                Extent::All
+            } else {
+                Extent::Share
+            },
+        };
+        let outcome = runner.request(who, wanted).await?;
 
         let coverage = match request.claims.is_empty() && record.spec.has_kubernetes() {
             true if outcome.point.is_some() => engine.volume_coverage(&record, &[]).await.ok(),

@@ -1,11 +1,11 @@
 //! Relays files between a node and an operator in chunks, without storing them.
 
 use quorate_proto::sync::lock;
-use quorate_proto::v1::{Code, FileChunk, Problem};
+use quorate_proto::v1::{BackupAnswer, BackupPart, Code, FileChunk, Problem};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
-use tokio::sync::mpsc;
-use tonic::Status;
+use tokio::sync::{mpsc, oneshot};
+use tonic::{Status, Streaming};
 
 /// Each transfer buffers a few chunks in memory.
 const MAX_TRANSFERS: usize = 8;
@@ -15,16 +15,28 @@ const BUFFERED_CHUNKS: usize = 4;
 pub type Sender = mpsc::Sender<Result<FileChunk, Status>>;
 pub type Receiver = mpsc::Receiver<Result<FileChunk, Status>>;
 
+pub type Answers = mpsc::Sender<Result<BackupAnswer, Status>>;
+
+/// A node's call for a backup, after its first part.
+pub struct BackupCall {
+    pub parts: Streaming<BackupPart>,
+    pub answers: Answers,
+}
+
 #[derive(Default)]
 pub struct Transfers {
     waiting: Arc<Mutex<BTreeMap<String, Waiting>>>,
 }
 
+#[derive(Default)]
 struct Waiting {
     node: String,
     /// The node's end of the channel, until it takes it.
     to: Option<Sender>,
     from: Option<Receiver>,
+    /// A backup bounds its own memory, so it does not count among the transfers.
+    is_backup: bool,
+    call: Option<oneshot::Sender<BackupCall>>,
 }
 
 /// Ends the transfer when dropped.
@@ -53,20 +65,50 @@ impl Transfers {
         from: Option<Receiver>,
     ) -> Result<Transfer, Problem> {
         let mut waiting = lock(&self.waiting);
-        if waiting.len() >= MAX_TRANSFERS {
+        if waiting.values().filter(|it| !it.is_backup).count() >= MAX_TRANSFERS {
             return Err(Problem::new(
                 Code::ExhaustedTransfers,
                 format!("{MAX_TRANSFERS} transfers are already running"),
             )
             .next("try again when they are done"));
         }
-        let id = ulid::Ulid::generate().to_string();
         let node = node.to_owned();
-        waiting.insert(id.clone(), Waiting { node, to, from });
-        Ok(Transfer {
+        Ok(self.insert(
+            &mut waiting,
+            Waiting {
+                node,
+                to,
+                from,
+                ..Waiting::default()
+            },
+        ))
+    }
+
+    fn insert(&self, all: &mut BTreeMap<String, Waiting>, new: Waiting) -> Transfer {
+        let id = ulid::Ulid::generate().to_string();
+        all.insert(id.clone(), new);
+        Transfer {
             id,
             waiting: Arc::clone(&self.waiting),
-        })
+        }
+    }
+
+    pub fn expect_backup(&self, node: &str) -> (Transfer, oneshot::Receiver<BackupCall>) {
+        let (sender, call) = oneshot::channel();
+        let waiting = Waiting {
+            node: node.to_owned(),
+            is_backup: true,
+            call: Some(sender),
+            ..Waiting::default()
+        };
+        (self.insert(&mut lock(&self.waiting), waiting), call)
+    }
+
+    /// Like [`Self::take`], for a backup.
+    pub fn hand_over(&self, id: &str, node: &str, call: BackupCall) -> Option<()> {
+        let mut waiting = lock(&self.waiting);
+        let entry = waiting.get_mut(id).filter(|entry| entry.node == node)?;
+        entry.call.take()?.send(call).ok()
     }
 
     /// Succeeds only once, and only for the expected node.

@@ -181,10 +181,6 @@ impl Shared {
             .is_some_and(|agenda| agenda.background.contains(&work))
     }
 
-    pub fn running_volume_backup(&self, cluster: &str) -> Option<String> {
-        self.backups.read(cluster, |it| it.running_copy.clone())?
-    }
-
     pub fn steady_clock(&self) -> SteadyClock {
         lock(&self.steady_clock).read(|| self.now())
     }

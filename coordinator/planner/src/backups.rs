@@ -2,7 +2,7 @@
 
 use crate::health::volumes::{Data, data};
 use crate::model::{Claim, ClaimPhase, Inputs, NodeName, VolumeSource};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A pod that mounts a claim.
 #[derive(Clone, Debug)]
@@ -15,11 +15,60 @@ pub struct Mount {
     pub is_excluded: bool,
 }
 
+/// Each of the groups of an instant has a process on its node, and a thread in the coordinator.
+const MAX_GROUPS_AT_ONCE: usize = 64;
+
 /// Claims that share pods, so that only copies of one instant fit together.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Group {
     pub node: NodeName,
     pub claims: Vec<Claim>,
+}
+
+impl Group {
+    /// The groups with the same result belong to one application. That is their namespace, unless the cluster runs a vendor's application.
+    pub fn application(&self, is_one_application: bool) -> Option<&str> {
+        let claim = self.claims.first().filter(|_| !is_one_application)?;
+        claim.name.split('/').next()
+    }
+}
+
+/// Groups whose pods are paused at a common moment.
+#[derive(Debug, PartialEq)]
+pub struct Instant<'a> {
+    pub groups: Vec<&'a Group>,
+    /// Its application has too many groups for one instant, and this is not its first.
+    pub is_overflow: bool,
+}
+
+pub fn instants(groups: &[Group], is_one_application: bool) -> Vec<Instant<'_>> {
+    let mut applications = BTreeMap::<_, Vec<_>>::new();
+    for group in groups {
+        applications
+            .entry(group.application(is_one_application))
+            .or_default()
+            .push(group);
+    }
+    let parts = applications
+        .values()
+        .flat_map(|it| it.chunks(MAX_GROUPS_AT_ONCE).enumerate());
+    Vec::from_iter(parts.map(|(number, groups)| Instant {
+        groups: groups.to_vec(),
+        is_overflow: number > 0,
+    }))
+}
+
+/// The wanted groups, with the rest of their applications.
+pub fn with_their_applications(
+    all: &[Group],
+    is_one_application: bool,
+    is_wanted: impl Fn(&Group) -> bool,
+) -> Vec<Group> {
+    let wanted = all.iter().filter(|group| is_wanted(group));
+    let applications =
+        BTreeSet::from_iter(wanted.map(|group| group.application(is_one_application)));
+    let belongs = |group: &&Group| applications.contains(&group.application(is_one_application));
+    all.iter().filter(belongs).cloned().collect()
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

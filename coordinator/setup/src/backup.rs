@@ -1,6 +1,7 @@
 //! Backs up the coordinator's state to one file ([`file`]) and restores it ([`restore`]). An [`archive`] holds that file together with a
 //! cluster's snapshot and keys, encrypted. Archives are kept in a [`storage`] away from the site, in the [`layout`] of restore points.
-//! A [`site`] takes those points, a [`catalog`] lists them, and a [`source`] reads one.
+//! A [`site`] takes those points, a [`catalog`] lists them, and a [`source`] reads one. The data of claims is in [`packs`]: a backup
+//! adds to a [`shelf`], [`scrub`] looks for damage, and [`volume`] reads them.
 //!
 //! The file contains the CA's private key. It omits artifacts, which are large and can be added again, and the serving certificate, which
 //! is reissued for the new addresses.
@@ -16,14 +17,18 @@ pub mod inventory;
 pub mod key;
 pub mod layout;
 pub mod off_site;
+pub mod packs;
 mod restore;
 pub mod restore_volumes;
+pub mod scrub;
 pub mod secrets;
+pub mod shelf;
 pub mod site;
 pub mod source;
 pub mod storage;
 pub mod survivor;
 pub mod upload;
+pub mod volume;
 
 pub use file::{Backup, read, write};
 pub use restore::{

@@ -5,6 +5,7 @@ use quorate_planner::history::{Data, History, Point, PointClaim, Snapshot};
 use quorate_planner::model::{ClaimUid, Time};
 use quorate_proto::v1::{BackupStatus, Problem, RestorePoint, SnapshotInfo, VolumeBackup};
 use quorate_store::{Key, Kind};
+use quorate_text::names::named;
 use quorate_text::units::{bytes, rfc3339};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -36,6 +37,11 @@ impl Failures {
     }
 }
 
+/// The record of the secret from which nodes get the keys that name chunks. It reads no data. It is deleted with the cluster.
+pub fn chunk_secret_key(cluster: &str) -> Key {
+    Key::new(Kind::Source, &[cluster, "backup-chunk-secret"])
+}
+
 /// What the site that takes the restore points reports.
 #[derive(Clone, Debug, Default)]
 pub struct SiteReport {
@@ -46,8 +52,8 @@ pub struct SiteReport {
     /// A point is due, and may be waiting for an operation.
     pub is_due: bool,
     pub progress: Option<Progress>,
-    /// The ID of the copies that are being sent.
-    pub running_copy: Option<String>,
+    /// The size of the cluster's files at the location.
+    pub stored_bytes: u64,
     /// What the last heartbeat has found wrong with the location.
     pub notice: Option<Problem>,
 }
@@ -98,6 +104,8 @@ pub fn volume_backup(claim: &PointClaim, data: &Data, observer: Observer<'_>) ->
         bytes: data.bytes,
         consistency: data.consistency.to_string(),
         paused_ms: data.paused_ms,
+        apart: data.is_apart,
+        sent_bytes: data.sent_bytes,
     }
 }
 
@@ -116,9 +124,22 @@ pub fn restore_point(point: &Point, observer: Observer<'_>) -> RestorePoint {
         application_version: application.version,
         complete: point.is_complete(),
         gaps: gaps(point, observer),
+        notes: notes(point),
         bytes: point.snapshot.bytes + point.data().map(|(_, data)| data.bytes).sum::<u64>(),
         volumes: point.data().map(volume).collect(),
     }
+}
+
+fn notes(point: &Point) -> Vec<String> {
+    let apart = point.data().filter(|(_, data)| data.is_apart);
+    let names = Vec::from_iter(apart.map(|(claim, _)| &claim.name));
+    let note = || {
+        format!(
+            "the data of {} is of another instant than the rest of its application, because no common pause was possible",
+            named(&names)
+        )
+    };
+    Vec::from_iter((!names.is_empty()).then(note))
 }
 
 /// What keeps the point from being complete, in sentences.
@@ -127,6 +148,9 @@ pub fn gaps(point: &Point, observer: Observer<'_>) -> Vec<String> {
         let name = &claim.name;
         let what = match &claim.data {
             None => format!("it has no data of {name}"),
+            Some(data) if data.is_damaged() => {
+                return format!("the data of {name} has a pack that is missing or damaged");
+            }
             Some(data) => {
                 let time = rfc3339(unix_ms(observer.time_of_data(data)));
                 format!("the data of {name} from {time} stands in")

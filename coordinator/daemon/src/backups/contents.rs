@@ -1,22 +1,21 @@
 //! Gets what a restore point holds from the nodes and the store, and encrypts it on its way. Every call blocks.
 
 use super::received::Received;
+use super::session::Session;
 use super::target::Target;
 use quorate_engine::api::backups::held_snapshot;
 use quorate_installer::deployment::Deployment;
 use quorate_planner::backups::Group;
 use quorate_planner::history::schedule::{Facts, HeldSnapshot};
-use quorate_planner::history::{Application, Consistency, Data, Point};
+use quorate_planner::history::{Application, Data, Point};
 use quorate_planner::model::Reading;
 use quorate_proto::coordinators::PACKAGE;
-use quorate_proto::v1::{
-    self, ArtifactRef, Code, CreateSnapshotRequest, ExportSnapshotRequest, Problem,
-};
+use quorate_proto::v1::{ArtifactRef, Code, CreateSnapshotRequest, ExportSnapshotRequest, Problem};
 use quorate_setup::backup::archive::{self, Verified};
 use quorate_setup::backup::site::Cluster;
 use quorate_setup::backup::upload::Upload;
 use quorate_setup::backup::{self, Installation};
-use quorate_state::backups::{Failures, SiteReport, snapshot_info};
+use quorate_state::backups::{Failures, SiteReport, chunk_secret_key, snapshot_info};
 use quorate_state::records::COORDINATOR;
 use quorate_store::Transaction;
 use std::io::{self, BufReader, Read, Write};
@@ -54,16 +53,6 @@ impl Contents {
         Ok(bytes)
     }
 
-    fn receive_volume(&self, node: &str, path: &str) -> Result<Received, Problem> {
-        let target = Arc::clone(&self.target);
-        let (sender, path) = (node.to_owned(), path.to_owned());
-        let order = async move |transfer: String| {
-            let sending = target.sources.engine.send_volume(&sender, path, &transfer);
-            target.unless_stopped(sending).await
-        };
-        Received::start(&self.runtime, &self.target.sources.transfers, node, order)
-    }
-
     fn receive_snapshot(&self, node: &str, point: &Point) -> Result<Received, Problem> {
         let target = Arc::clone(&self.target);
         let request = ExportSnapshotRequest {
@@ -80,38 +69,17 @@ impl Contents {
         Received::start(&self.runtime, &self.target.sources.transfers, node, order)
     }
 
-    fn send_copies(
-        &self,
-        group: &Group,
-        id: &str,
-        upload: &Upload<'_>,
-    ) -> Result<Vec<Data>, Problem> {
-        let engine = &self.target.sources.engine;
-        let node = &group.node.0;
-        let (paths, copied) =
-            self.wait(engine.copy_for_backup(&*self.target.record()?, group, id))?;
-        let mut sent = Vec::new();
-        for (claim, path) in group.claims.iter().zip(&paths) {
-            self.expect(format!("sending {}", claim.name), 0);
-            let mut volume = self.receive_volume(node, path)?;
-            let mut bytes = 0;
-            let archive = upload.volume(id, &claim.uid, &mut |to| {
-                self.encrypt(&mut volume, to).map(|size| bytes = size)
-            })?;
-            sent.push(Data {
-                id: id.to_owned(),
-                archive,
-                bytes,
-                consistency: consistency(copied.consistency()),
-                paused_ms: copied.paused_ms,
-                ..Data::default()
-            });
+    /// Stores a new one at the first backup.
+    fn chunk_secret(&self) -> Result<String, Problem> {
+        let shared = &self.target.sources.engine.shared;
+        let key = chunk_secret_key(self.target.cluster());
+        if let Some(secret) = shared.store.read(&key)? {
+            return Ok(secret);
         }
-        // The next group needs the room.
-        if let Err(problem) = self.wait(engine.delete_directories(node, paths)) {
-            tracing::warn!(cluster = self.target.cluster(), %problem, "cannot delete the copies of a backup");
-        }
-        Ok(sent)
+        self.target.record()?;
+        let secret = hex::encode(rand::random::<[u8; 32]>());
+        self.wait(shared.commit(Transaction::new().put(key, &secret)))?;
+        Ok(secret)
     }
 
     fn send_artifact(
@@ -174,13 +142,15 @@ impl Cluster for Contents {
         self.wait(self.target.facts())
     }
 
-    /// The planner deletes the copies that are left once the report no longer names them.
-    fn copy(&self, group: &Group, upload: &Upload<'_>) -> Result<Vec<Data>, Problem> {
-        let id = self.target.sources.engine.shared.new_id().to_string();
-        (self.target).report(|report| report.running_copy = Some(id.clone()));
-        let sent = self.send_copies(group, &id, upload);
-        self.target.report(|report| report.running_copy = None);
-        sent
+    fn copy(&self, groups: &[&Group], upload: &Upload<'_>) -> Vec<Result<Vec<Data>, Problem>> {
+        let secret = match self.chunk_secret() {
+            Ok(secret) => secret,
+            Err(problem) => return vec![Err(problem); groups.len()],
+        };
+        let shelves =
+            |group: &&Group| Vec::from_iter(group.claims.iter().map(|it| upload.shelf(&it.uid)));
+        let shelves = Vec::from_iter(groups.iter().map(shelves));
+        Session::new(&self.target, &self.runtime, secret.as_bytes(), groups).run(groups, &shelves)
     }
 
     fn take_snapshot(&self) -> Result<HeldSnapshot, Problem> {
@@ -242,13 +212,4 @@ impl Cluster for Contents {
 
 fn sha256(artifact: &ArtifactRef) -> &str {
     artifact.digest.trim_start_matches("sha256:")
-}
-
-fn consistency(reported: v1::Consistency) -> Consistency {
-    match reported {
-        v1::Consistency::Unspecified => Consistency::Unknown,
-        v1::Consistency::Idle => Consistency::Idle,
-        v1::Consistency::Paused => Consistency::Paused,
-        v1::Consistency::Command => Consistency::Command,
-    }
 }

@@ -5,11 +5,10 @@ use super::location;
 use super::target::Target;
 use quorate_engine::api::backups::endpoint;
 use quorate_planner::history::HEARTBEAT_MS;
-use quorate_planner::model::ClaimUid;
 use quorate_proto::v1::{Code, Problem};
 use quorate_setup::backup::blocking;
 use quorate_setup::backup::heartbeat::Pulse;
-use quorate_setup::backup::site::{Outcome, Site};
+use quorate_setup::backup::site::{Outcome, Request, Site};
 use quorate_setup::backup::storage::Storage;
 use quorate_state::backups::{Failures, SiteReport};
 use quorate_state::records::COORDINATOR;
@@ -83,7 +82,7 @@ impl Runner {
     }
 
     /// A backup that is running goes first. If it finds the location at fault, that is the answer.
-    pub async fn request(&self, who: &str, claims: Vec<ClaimUid>) -> Result<Outcome, Problem> {
+    pub async fn request(&self, who: &str, request: Request) -> Result<Outcome, Problem> {
         let _waiting = self.requests.try_acquire().map_err(|_| {
             Problem::new(
                 Code::ExhaustedBackups,
@@ -105,14 +104,10 @@ impl Runner {
                 return Err(problem);
             }
         }
-        self.attempt(who, Some(claims)).await
+        self.attempt(who, Some(request)).await
     }
 
-    async fn attempt(
-        &self,
-        who: &str,
-        requested: Option<Vec<ClaimUid>>,
-    ) -> Result<Outcome, Problem> {
+    async fn attempt(&self, who: &str, requested: Option<Request>) -> Result<Outcome, Problem> {
         let mut site = Arc::clone(&self.site).lock_owned().await;
         let slot = Arc::clone(&self.slots).acquire_owned().await;
         let contents = Contents {
@@ -123,7 +118,7 @@ impl Runner {
         let outcome = blocking(move || {
             let _slot = slot;
             let open = || contents.target.open();
-            Ok(site.attempt(open, &contents, requested.as_deref()))
+            Ok(site.attempt(open, &contents, requested.as_ref()))
         })
         .await?;
         for problem in &outcome.problems {

@@ -11,6 +11,7 @@ use quorate_spec::backups::Backups;
 use quorate_spec::settings::digest;
 use quorate_state::ClusterRecord;
 use quorate_state::backups::SiteReport;
+use quorate_state::disclosure::has_application;
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 
@@ -75,6 +76,7 @@ impl Target {
         let facts = engine.backup_facts(&*self.record()?).await;
         Ok(Facts {
             has_settled_application: is_settled(&engine.shared.store, self.cluster()),
+            is_one_application: has_application(&engine.shared.store, self.cluster()),
             coordinator: digest(&self.sources.auth.pin()),
             ..facts
         })

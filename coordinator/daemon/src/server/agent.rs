@@ -6,15 +6,16 @@ mod session;
 use super::Components;
 use super::connection::{Caller, Peer};
 use super::status::{Answer, answer, to_status};
+use crate::transfers::BackupCall;
 use fetch::Fetches;
 use quorate_access::auth::{Requester, not_enrolled};
 use quorate_access::sessions::Node;
 use quorate_proto::v1::agent_server::Agent;
 use quorate_proto::v1::snapshot_part::Part;
 use quorate_proto::v1::{
-    AgentMessage, Code, CoordinatorMessage, FetchArtifactRequest, FileChunk, Problem,
-    ReceiveSnapshotRequest, ReceiveVolumeRequest, RenewRequest, RenewResponse,
-    SendSnapshotResponse, SnapshotPart,
+    AgentMessage, BackupAnswer, BackupPart, Code, CoordinatorMessage, FetchArtifactRequest,
+    FileChunk, Problem, ReceiveSnapshotRequest, ReceiveVolumeRequest, RenewRequest, RenewResponse,
+    SendSnapshotResponse, SnapshotPart, backup_part,
 };
 use quorate_system::clock;
 use std::net::SocketAddr;
@@ -25,6 +26,9 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
+
+/// A backup waits for each answer before it asks for more.
+const QUEUED_ANSWERS: usize = 4;
 
 pub struct AgentService {
     parts: Arc<Components>,
@@ -71,6 +75,7 @@ impl Agent for AgentService {
     type FetchArtifactStream = fetch::Chunks;
     type ReceiveSnapshotStream = ReceiverStream<Result<FileChunk, Status>>;
     type ReceiveVolumeStream = Self::ReceiveSnapshotStream;
+    type SendBackupStream = ReceiverStream<Result<BackupAnswer, Status>>;
 
     async fn session(
         &self,
@@ -133,6 +138,28 @@ impl Agent for AgentService {
             }
         }
         Ok(Response::new(SendSnapshotResponse {}))
+    }
+
+    async fn send_backup(
+        &self,
+        request: Request<Streaming<BackupPart>>,
+    ) -> Answer<Self::SendBackupStream> {
+        let node = self.node(&request)?;
+        let mut parts = request.into_inner();
+        let first = timeout(session::HELLO_TIMEOUT, parts.message()).await;
+        let first = first.unwrap_or(Ok(None))?.and_then(|first| first.part);
+        let (answers, sent) = tokio::sync::mpsc::channel(QUEUED_ANSWERS);
+        let mut taken = None;
+        if let Some(backup_part::Part::Transfer(id)) = first {
+            taken =
+                (self.parts.transfers).hand_over(&id, &node.name, BackupCall { parts, answers });
+        }
+        let missing = || no_transfer("the coordinator no longer waits for this backup");
+        answer(
+            taken
+                .map(|()| ReceiverStream::new(sent))
+                .ok_or_else(missing),
+        )
     }
 
     async fn receive_snapshot(

@@ -47,6 +47,7 @@ pub const METHODS: [(&str, Allowed); 86] = [
     ("/quorate.v1.Agent/SendSnapshot", Allowed::Agents),
     ("/quorate.v1.Agent/ReceiveSnapshot", Allowed::Agents),
     ("/quorate.v1.Agent/ReceiveVolume", Allowed::Agents),
+    ("/quorate.v1.Agent/SendBackup", Allowed::Agents),
     ("/quorate.v1.Standby/Report", Allowed::Coordinators),
     ("/quorate.v1.Standby/FetchArtifact", Allowed::Coordinators),
     ("/quorate.v1.Operator/ListCoordinators", Allowed::Readers),

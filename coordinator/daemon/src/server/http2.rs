@@ -22,8 +22,9 @@ use tower::Service;
 /// Concurrent calls per connection: a session, some downloads and a renewal.
 const MAX_STREAMS: u32 = 64;
 const MAX_HEADER_BYTES: u32 = 16 * 1024;
-/// These calls take as long as a volume needs to be sent, and cannot resume. A connection stays open for them.
-const LENGTHY: [&str; 4] = [
+/// These calls take as long as a volume needs to be sent. A connection stays open for them.
+const LENGTHY: [&str; 5] = [
+    "/quorate.v1.Agent/SendBackup",
     "/quorate.v1.Agent/SendSnapshot",
     "/quorate.v1.Agent/ReceiveVolume",
     "/quorate.v1.Operator/BackUpVolumes",

@@ -36,6 +36,7 @@ impl Engine {
             known: history.is_some(),
             cluster_id: record.id,
             site: known.identity.site.clone(),
+            stored_bytes: known.report.stored_bytes,
             origin: known.identity.origin.clone().unwrap_or_default(),
         })
     }
@@ -82,6 +83,7 @@ pub fn status(known: &Known, record: &ClusterRecord, claims: &[Claim]) -> Option
         uploaded_bytes: progress.sent_bytes,
         total_bytes: progress.total_bytes,
         problem: problem.filter(|_| !record.is_rehearsal()),
+        stored_bytes: report.stored_bytes,
         without_data: settings.without_volumes,
         location,
     })

@@ -64,7 +64,6 @@ pub fn facts_from(
         verify_balancer: false,
         started_ms: shared.started_ms,
         coordinators: shared.coordinator_facts(),
-        running_backup: shared.running_volume_backup(&record.name),
         clock: shared.steady_clock(),
         storage: shared.storage.get(&record.name),
         now,

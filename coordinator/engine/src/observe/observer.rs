@@ -109,7 +109,6 @@ impl Observer {
             verify_balancer: durable.operation.as_ref().is_some_and(is_apply),
             started_ms: shared.started_ms,
             coordinators: shared.coordinator_facts(),
-            running_backup: shared.running_volume_backup(&self.cluster),
             clock: shared.steady_clock(),
             storage: shared.storage.get(&self.cluster),
             now: durable.now,

@@ -33,8 +33,6 @@ pub struct Sources<'a> {
     /// The last answer to a storage check.
     pub storage: Option<StorageCheck>,
     pub coordinators: CoordinatorQuorum,
-    /// The ID of the backup of volumes that is being made.
-    pub running_backup: Option<String>,
     pub clock: SteadyClock,
     pub now: Time,
 }

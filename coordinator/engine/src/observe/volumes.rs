@@ -35,7 +35,6 @@ pub fn facts(sources: &Sources<'_>) -> VolumeFacts {
     VolumeFacts {
         listing: listing.map_or(Observed::Unknown, Observed::Known),
         disks,
-        running_backup: sources.running_backup.clone(),
         clock_doubt_ms: (sources.clock)
             .doubt_ms(sources.desired.volumes.keep_ms.max(MIN_UNUSED_MS)),
     }

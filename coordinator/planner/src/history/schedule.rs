@@ -2,7 +2,7 @@
 //! and shares that of the others with the point before it.
 
 use super::{Data, History, Identity, Point, PointClaim, Site, Snapshot};
-use crate::backups::{Coverage, Group, LeftOut};
+use crate::backups::{Coverage, Group, LeftOut, with_their_applications};
 use crate::model::{Claim, ClaimUid, Reading, Time, VolumeSource};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -40,6 +40,8 @@ pub struct Facts {
     pub addons: String,
     /// The add-ons are a vendor's application, and no change of it is running.
     pub has_settled_application: bool,
+    /// All claims belong to a vendor's application.
+    pub is_one_application: bool,
     /// The snapshots that connected members hold.
     pub snapshots: Vec<HeldSnapshot>,
     /// `None` if the claims are unknown.
@@ -157,10 +159,9 @@ impl Schedule {
         if is_restoring {
             return None;
         }
-        let groups = facts.coverage.iter().flat_map(|it| &it.groups);
-        let with_need = |group| Some((group, self.need_of_group(newest, facts, group, now)?));
-        let needs = Vec::from_iter(groups.filter_map(with_need));
-        let most_urgent = needs.iter().map(|(_, need)| *need).max();
+        let groups = facts.coverage.as_ref().map_or(&[][..], |it| &it.groups);
+        let need = |group: &Group| self.need_of_group(newest, facts, group, now);
+        let most_urgent = groups.iter().filter_map(need).max();
 
         let is_scheduled = self.retry.is_some()
             || !self.unlisted.is_empty()
@@ -170,7 +171,9 @@ impl Schedule {
         let is_early = !is_scheduled && most_urgent != Some(Need::Scheduled);
         let may_be_early = has_news && self.early_points.len() < MAX_EARLY_POINTS;
         (!is_early || may_be_early).then(|| Due {
-            groups: needs.into_iter().map(|(group, _)| group.clone()).collect(),
+            groups: with_their_applications(groups, facts.is_one_application, |it| {
+                need(it).is_some()
+            }),
             needs_point: is_scheduled || has_new_claim,
             is_early,
         })
@@ -272,8 +275,13 @@ impl Schedule {
             true => facts.data_every_ms.is_some(),
             false => claims.contains(&claim.uid),
         };
-        let mut groups = facts.coverage.as_ref()?.groups.clone();
-        groups.retain(|group| group.claims.iter().any(is_wanted));
+        let all = &facts.coverage.as_ref()?.groups;
+        let has_wanted = |group: &Group| group.claims.iter().any(is_wanted);
+        let groups = match facts.data_every_ms {
+            Some(_) => with_their_applications(all, facts.is_one_application, has_wanted),
+            // The others would be left out of the point.
+            None => all.iter().filter(|it| has_wanted(it)).cloned().collect(),
+        };
         self.changed = now.wall;
         Some(Due {
             needs_point: groups.is_empty(),

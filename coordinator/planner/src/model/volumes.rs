@@ -10,8 +10,6 @@ pub struct VolumeFacts {
     pub listing: Observed<Listing>,
     /// The disks that are known now.
     pub disks: BTreeMap<NodeName, Disk>,
-    /// The ID of the running backup, which needs its outgoing directories.
-    pub running_backup: Option<String>,
     /// By how much the clock may overstate the age of a directory.
     pub clock_doubt_ms: u64,
 }

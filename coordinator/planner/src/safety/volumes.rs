@@ -214,14 +214,9 @@ pub fn may_delete(cx: Inputs<'_>, node: &NodeName, directory: &Directory) -> boo
     let has_expired =
         expiry(cx, directory).is_some_and(|time| time.plus(volumes.clock_doubt_ms) <= cx.now);
     let is_low = volumes.disks.get(node).is_some_and(|disk| disk.is_low);
-    let is_uploaded = volumes
-        .running_backup
-        .iter()
-        .any(|id| directory.path.ends_with(id));
     let is_due = match directory.state {
         DirectoryState::InUse => false,
-        DirectoryState::Abandoned => true,
-        DirectoryState::Outgoing => !is_uploaded,
+        DirectoryState::Abandoned | DirectoryState::Outgoing => true,
         // A copy must not be the reason why pods fail.
         DirectoryState::Copy => has_expired || is_low,
         DirectoryState::Retired | DirectoryState::Staged | DirectoryState::Restored => has_expired,

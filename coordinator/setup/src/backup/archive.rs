@@ -1,4 +1,4 @@
-//! One backup of a cluster: a tar file that is encrypted with age, so that `age --decrypt | tar -x` opens it without quorate.
+//! One backup of a cluster: a compressed tar file that is encrypted with age, so that `age --decrypt | tar --zstd -x` opens it without quorate.
 //!
 //! ```text
 //! coordinator.backup    <- what `quorate coordinator backup` writes
@@ -83,7 +83,7 @@ pub fn write(
     info: &SnapshotInfo,
     snapshot: impl Read,
 ) -> io::Result<()> {
-    let mut archive = tar::Builder::new(to);
+    let mut archive = tar::Builder::new(zstd::Encoder::new(to, zstd::DEFAULT_COMPRESSION_LEVEL)?);
     let mut append = |name: &str, size: u64, content: &mut dyn Read| {
         let mut header = tar_header(size, 0o600, info.taken_unix_ms.unsigned_abs() / 1_000);
         archive.append_data(&mut header, name, content)
@@ -119,7 +119,7 @@ pub fn write(
         info.bytes,
         &mut Verified::new(snapshot, info.bytes, &info.sha256),
     )?;
-    archive.finish()
+    archive.into_inner()?.finish().map(drop)
 }
 
 /// Reads the contents, and passes them to `then` with the snapshot.

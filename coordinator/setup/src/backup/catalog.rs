@@ -2,8 +2,10 @@
 
 use super::earlier;
 use super::files::{Files, Json, entries, read_json, write_json};
-use super::layout::{self, ARTIFACTS, HEARTBEAT, POINTS, SiteFolder, VOLUMES};
-use quorate_planner::history::{Heartbeats, History, Point};
+use super::layout::{self, ARTIFACTS, HEARTBEAT, PACKS, POINTS, SiteFolder, VOLUMES};
+use super::packs::Packs;
+use quorate_planner::history::{Content, Heartbeats, History, Point};
+use quorate_proto::packs::PackId;
 use quorate_proto::v1::Problem;
 use quorate_proto::volumes::is_uid;
 use quorate_spec::resolve::is_name;
@@ -27,6 +29,10 @@ pub struct Catalog {
     pub unreadable: Vec<String>,
     /// The encrypted files of each site, by its ID.
     pub(super) contents: BTreeMap<String, BTreeSet<String>>,
+    /// The packs of each site, by its ID.
+    pub(super) packs: BTreeMap<String, Packs>,
+    /// The size of each encrypted file apart from packs, by its path.
+    sizes: BTreeMap<String, u64>,
     /// The sites with an unreadable entry, which may need any of their files.
     pub(super) unsure: BTreeSet<String>,
 }
@@ -58,16 +64,87 @@ impl Catalog {
             points.extend(self.read_site(files, cluster, site)?);
             (self.unsure).extend((self.unreadable.len() > unreadable).then(|| site.clone()));
         }
-        let mut present = contents(files, &format!("{cluster}/"), "")?;
-        for site in sites {
-            let own = contents(files, &SiteFolder::new(cluster, &site).0, POINTS)?;
-            present.extend(own.iter().cloned());
-            self.contents.insert(site, own);
+        self.list_contents(files, &format!("{cluster}/"), &["", VOLUMES, ARTIFACTS])?;
+        for site in &sites {
+            self.list_site(files, cluster, site)?;
         }
         for point in &mut points {
-            keep_present(point, &present);
+            keep_present(point, &self.sizes);
+            note_damage(point, &self.packs);
         }
         Ok(points)
+    }
+
+    /// Returns the paths of the encrypted files in these directories.
+    fn list_contents(
+        &mut self,
+        files: &dyn Files,
+        root: &str,
+        folders: &[&str],
+    ) -> Result<BTreeSet<String>, Problem> {
+        let mut paths = BTreeSet::new();
+        for below in folders {
+            let folder = format!("{root}{below}");
+            let own = files
+                .objects(&folder)?
+                .into_iter()
+                .filter(|it| layout::is_content(&it.name));
+            for file in own {
+                let path = format!("{folder}{}", file.name);
+                self.sizes.insert(path.clone(), file.bytes);
+                paths.insert(path);
+            }
+        }
+        Ok(paths)
+    }
+
+    fn list_site(&mut self, files: &dyn Files, cluster: &str, site: &str) -> Result<(), Problem> {
+        let own = SiteFolder::new(cluster, site);
+        let contents = self.list_contents(files, &own.0, &[POINTS, ARTIFACTS])?;
+        self.contents.insert(site.to_owned(), contents);
+        let folder = own.path(PACKS);
+        self.packs.insert(
+            site.to_owned(),
+            Packs::listed(&folder, files.objects(&folder)?),
+        );
+        Ok(())
+    }
+
+    /// Lists the files of one site again, after it has changed them.
+    pub(super) fn refresh(
+        &mut self,
+        files: &dyn Files,
+        cluster: &str,
+        site: &str,
+    ) -> Result<(), Problem> {
+        self.list_site(files, cluster, site)?;
+        let packs = &self.packs;
+        Arc::make_mut(&mut self.history)
+            .edit(|points| points.iter_mut().for_each(|it| note_damage(it, packs)));
+        Ok(())
+    }
+
+    /// The size of everything but the points' entries.
+    pub fn stored_bytes(&self) -> u64 {
+        self.sizes.values().sum::<u64>() + self.packs.values().map(Packs::bytes).sum::<u64>()
+    }
+
+    pub(super) fn delete_pack(
+        &mut self,
+        files: &dyn Files,
+        site: &str,
+        prefix: &str,
+        id: PackId,
+    ) -> Result<(), Problem> {
+        let Some(packs) = self.packs.get_mut(site).and_then(|it| it.0.get_mut(prefix)) else {
+            return Ok(());
+        };
+        let mut own = packs.get(&id).into_iter().flat_map(|pack| pack.files());
+        let deleted = own.try_for_each(|file| files.delete(&file.name));
+        drop(own);
+        // A pack that may have lost a file is not offered again before the next listing.
+        packs.remove(&id);
+        deleted
     }
 
     fn read_site(
@@ -108,6 +185,7 @@ impl Catalog {
 
     pub(super) fn delete(&mut self, files: &dyn Files, name: &str) -> Result<(), Problem> {
         files.delete(name)?;
+        self.sizes.remove(name);
         for contents in self.contents.values_mut() {
             contents.remove(name);
         }
@@ -141,25 +219,33 @@ pub fn heartbeats(files: &dyn Files, cluster: &str) -> Result<Heartbeats, Proble
     Ok(beats)
 }
 
-/// The paths of the encrypted files below a directory, whose points have their archives in `archives`.
-fn contents(files: &dyn Files, root: &str, archives: &str) -> Result<BTreeSet<String>, Problem> {
-    let mut paths = BTreeSet::new();
-    for below in [archives, VOLUMES, ARTIFACTS] {
-        let folder = format!("{root}{below}");
-        let names = files.list(&folder)?.into_iter();
-        let own = names.filter(|name| layout::is_content(name));
-        paths.extend(own.map(|name| format!("{folder}{name}")));
+/// This also keeps an entry from naming any other path, which anyone who can write to the location could choose.
+fn keep_present(point: &mut Point, present: &BTreeMap<String, u64>) {
+    point.archive.take_if(|path| !present.contains_key(path));
+    point.artifacts.retain(|_, path| present.contains_key(path));
+    for claim in &mut point.claims {
+        let missing = claim.data.as_ref().and_then(|data| match &data.content {
+            Content::Archive(path) => Some(path).filter(|it| !present.contains_key(*it)),
+            Content::Tree(tree) => {
+                let own = SiteFolder::new(&point.cluster, &data.site);
+                let is_plain = layout::is_digest(&data.site) && layout::is_digest(&data.recipients);
+                Some(&tree.prefix)
+                    .filter(|it| !is_plain || **it != own.prefix(&claim.uid.0, &data.recipients))
+            }
+        });
+        if let Some(path) = missing {
+            claim.failure = Some(format!("{path} is missing at the location"));
+            claim.data = None;
+        }
     }
-    Ok(paths)
 }
 
-/// This also keeps an entry from naming any other path, which anyone who can write to the location could choose.
-fn keep_present(point: &mut Point, present: &BTreeSet<String>) {
-    point.archive.take_if(|path| !present.contains(path));
-    point.artifacts.retain(|_, path| present.contains(path));
-    for claim in &mut point.claims {
-        if let Some(data) = claim.data.take_if(|data| !present.contains(&data.archive)) {
-            claim.failure = Some(format!("{} is missing at the location", data.archive));
+fn note_damage(point: &mut Point, packs: &BTreeMap<String, Packs>) {
+    for data in point.claims.iter_mut().flat_map(|claim| &mut claim.data) {
+        if let Content::Tree(tree) = &mut data.content {
+            tree.is_damaged = !packs
+                .get(&data.site)
+                .is_some_and(|it| it.are_readable(tree));
         }
     }
 }

@@ -10,7 +10,7 @@
 
 use super::files::{Files, entries};
 use super::layout::{self, ARTIFACTS, VOLUMES, time_ms};
-use quorate_planner::history::{Data, Point, PointClaim, Site};
+use quorate_planner::history::{Content, Data, Point, PointClaim, Site};
 use quorate_planner::model::{ClaimUid, Reading, Time};
 use quorate_proto::v1::{Problem, SnapshotInfo, VolumeBackup};
 use quorate_proto::volumes::is_uid;
@@ -156,7 +156,7 @@ fn of_volumes(cluster: &str, entry: &VolumesEntry) -> Point {
         data: Some(Data {
             id: entry.id.clone(),
             site: entry.cluster_id.clone(),
-            archive: format!("{stem}-{uid}.tar.age"),
+            content: Content::Archive(format!("{stem}-{uid}.tar.age")),
             taken: at(backup.taken_unix_ms.unsigned_abs()),
             bytes: backup.bytes,
             consistency: backup.consistency.parse().unwrap_or_default(),
@@ -166,6 +166,7 @@ fn of_volumes(cluster: &str, entry: &VolumesEntry) -> Point {
             addons: entry.addons.clone(),
             recipients: entry.recipients.clone(),
             entry: Some(format!("{stem}.json")),
+            ..Data::default()
         }),
         ..PointClaim::default()
     };

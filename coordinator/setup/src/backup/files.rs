@@ -1,20 +1,23 @@
 //! The files at a location, as the history of restore points uses them. The simulation has them in memory.
 
 use super::layout;
-use super::storage::{Fill, Storage};
+use super::storage::{Fill, Object, Storage};
 use quorate_proto::v1::Problem;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::io::Read;
+use std::ops::Range;
 
 /// The entry of a point with the most claims is smaller.
 const MAX_JSON_BYTES: u64 = 16 * 1024 * 1024;
 
 /// Every call blocks. [`Storage`] describes them.
-pub trait Files {
+pub trait Files: Sync {
     fn url(&self, name: &str) -> String;
     fn list(&self, folder: &str) -> Result<Vec<String>, Problem>;
+    fn objects(&self, folder: &str) -> Result<Vec<Object>, Problem>;
     fn read_small(&self, name: &str) -> Result<Vec<u8>, Problem>;
+    fn read_range(&self, name: &str, range: Range<u64>) -> Result<Option<Vec<u8>>, Problem>;
     fn write(&self, name: &str, fill: Fill<'_>) -> Result<(), Problem>;
     fn delete(&self, name: &str) -> Result<(), Problem>;
 }
@@ -26,6 +29,14 @@ impl Files for Storage {
 
     fn list(&self, folder: &str) -> Result<Vec<String>, Problem> {
         Storage::list(self, folder)
+    }
+
+    fn objects(&self, folder: &str) -> Result<Vec<Object>, Problem> {
+        Storage::objects(self, folder)
+    }
+
+    fn read_range(&self, name: &str, range: Range<u64>) -> Result<Option<Vec<u8>>, Problem> {
+        Storage::read_range(self, name, range)
     }
 
     fn read_small(&self, name: &str) -> Result<Vec<u8>, Problem> {

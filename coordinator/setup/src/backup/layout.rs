@@ -3,8 +3,8 @@
 //! ```text
 //! CLUSTER/sites/SITE/site.json                    <- the heartbeat
 //! CLUSTER/sites/SITE/points/ID.json               <- a restore point; it is written last and deleted first
-//! CLUSTER/sites/SITE/points/ID.tar.age            <- its archive
-//! CLUSTER/sites/SITE/volumes/ID-UID.tar.age       <- one copy of the claim with this UID
+//! CLUSTER/sites/SITE/points/ID.tar.zst.age        <- its archive
+//! CLUSTER/sites/SITE/packs/UID-KEYS-...           <- the packs of the claim with this UID
 //! CLUSTER/sites/SITE/artifacts/DIGEST-KEYS.age    <- an artifact, which the points for the same recipients share
 //! ```
 
@@ -14,8 +14,12 @@ use ulid::Ulid;
 
 pub const HEARTBEAT: &str = "site.json";
 pub const POINTS: &str = "points/";
+pub const PACKS: &str = "packs/";
+/// Only version 0.5.0 has written it.
 pub const VOLUMES: &str = "volumes/";
 pub const ARTIFACTS: &str = "artifacts/";
+/// The end of the name of an archive that is compressed. Those of version 0.5.0 and earlier are not.
+pub const COMPRESSED: &str = ".tar.zst.age";
 
 pub fn sites(cluster: &str) -> String {
     format!("{cluster}/sites/")
@@ -42,11 +46,12 @@ impl SiteFolder {
     }
 
     pub fn archive(&self, id: &str) -> String {
-        self.path(&format!("{POINTS}{id}.tar.age"))
+        self.path(&format!("{POINTS}{id}{COMPRESSED}"))
     }
 
-    pub fn volume(&self, id: &str, claim_uid: &str) -> String {
-        self.path(&format!("{VOLUMES}{id}-{claim_uid}.tar.age"))
+    /// The paths of the claim's packs for these recipients begin with it.
+    pub fn prefix(&self, claim_uid: &str, recipients: &str) -> String {
+        self.path(&format!("{PACKS}{claim_uid}-{recipients}-"))
     }
 
     pub fn artifact(&self, sha256: &str, recipients: &str) -> String {
@@ -77,6 +82,8 @@ pub fn is_content(file: &str) -> bool {
         Some((id, uid)) => time_ms(id).is_some() && is_uid(uid),
         None => time_ms(stem).is_some(),
     };
-    file.strip_suffix(".tar.age").is_some_and(is_archive)
+    file.strip_suffix(COMPRESSED)
+        .or(file.strip_suffix(".tar.age"))
+        .is_some_and(is_archive)
         || file.strip_suffix(".age").is_some_and(is_artifact)
 }

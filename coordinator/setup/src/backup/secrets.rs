@@ -127,7 +127,7 @@ fn ensure_merged(contents: &Contents, kept: &[Key]) -> Result<(), Problem> {
             return Err(Problem::new(Code::RefusedRestore, "the restored API servers could not read all Secrets")
                 .at("cluster file")
                 .because(format!("the control planes had different keys, and {:?} is in the backup's files{}", key.name, file.path))
-                .next("take the configurations out with `age --decrypt -i KEY ID.tar.age | tar -x files`, merge their keys, and restore with -f and the result under `files`"));
+                .next("take the configurations out with `age --decrypt -i KEY ID.tar.zst.age | tar --zstd -x files`, merge their keys, and restore with -f and the result under `files`"));
         }
     }
     Ok(())

@@ -1,33 +1,48 @@
 //! Takes and deletes the restore points of one site, as the planner decides. Every call blocks.
 //!
 //! ```text
-//!   read the location ─> delete what has expired ─> copy the volumes that are due ─> snapshot ─> upload it ─> write the point
+//!   read the location ─> check some packs ─> delete what has expired ─> back up the volumes that are due ─> snapshot ─> write the point
 //! ```
+
+mod prune;
 
 use super::catalog::Catalog;
 use super::files::Files;
-use super::layout::{ARTIFACTS, SiteFolder};
+use super::layout::SiteFolder;
+use super::scrub::{Extent, Scrub};
+use super::shelf::Verdicts;
 use super::upload::Upload;
-use quorate_planner::backups::Group;
+use prune::Loose;
+use quorate_planner::backups::{Group, instants};
 use quorate_planner::history::schedule::{Due, Facts, HeldSnapshot, Schedule};
-use quorate_planner::history::{Data, Identity, Point, retention};
+use quorate_planner::history::{Data, Identity, Point};
 use quorate_planner::model::{Claim, ClaimUid, Reading};
+use quorate_proto::sync::lock;
 use quorate_proto::v1::{Code, Problem};
 use quorate_state::backups::{Failures, Progress, SiteReport};
-use std::collections::BTreeSet;
+use quorate_text::names::named;
 use std::sync::Arc;
 
 /// What a site backs up.
 pub trait Cluster {
     fn now(&self) -> Reading;
     fn facts(&self) -> Result<Facts, Problem>;
-    /// Copies the volumes at one instant, and uploads them. Each result has its ID, its archive and what the node has said of it.
-    fn copy(&self, group: &Group, upload: &Upload<'_>) -> Result<Vec<Data>, Problem>;
+    /// Backs up the groups at one instant, as far as it can. The data of each claim has its ID, its content, its time and what the node has
+    /// said of it.
+    fn copy(&self, groups: &[&Group], upload: &Upload<'_>) -> Vec<Result<Vec<Data>, Problem>>;
     fn take_snapshot(&self) -> Result<HeldSnapshot, Problem>;
     /// Uploads the artifacts and the archive with the snapshot from `node`, and records them and the application in the point.
     fn pack(&self, node: &str, point: &mut Point, upload: &Upload<'_>) -> Result<(), Problem>;
     fn report(&self, change: &mut dyn FnMut(&mut SiteReport));
     fn store(&self, failures: &Failures);
+}
+
+/// A point that a person has asked for.
+#[derive(Clone, Debug, Default)]
+pub struct Request {
+    /// They get new data, with the rest of their applications. If there are none, all do.
+    pub claims: Vec<ClaimUid>,
+    pub check: Extent,
 }
 
 /// What one attempt has done.
@@ -45,6 +60,8 @@ pub struct Site {
     failures: Failures,
     /// `None` until the location has been read.
     catalog: Option<Catalog>,
+    scrub: Scrub,
+    verdicts: Verdicts,
 }
 
 impl Site {
@@ -57,6 +74,8 @@ impl Site {
             schedule,
             failures,
             catalog: None,
+            scrub: Scrub::default(),
+            verdicts: Verdicts::default(),
         }
     }
 
@@ -81,12 +100,12 @@ impl Site {
         due.filter(|_| !self.identity.is_rehearsal)
     }
 
-    /// Takes the point that is due, or one with new data of the `requested` claims, or of all if it names none. `open` connects to the location.
+    /// Takes the point that is due, or the `requested` one. `open` connects to the location.
     pub fn attempt<F: Files>(
         &mut self,
         open: impl FnOnce() -> Result<F, Problem>,
         cluster: &dyn Cluster,
-        requested: Option<&[ClaimUid]>,
+        requested: Option<&Request>,
     ) -> Outcome {
         let before = self.failures.clone();
         let mut outcome = Outcome::default();
@@ -108,6 +127,7 @@ impl Site {
     fn publish(&self, cluster: &dyn Cluster) {
         cluster.report(&mut |report| {
             report.history = self.catalog.as_ref().map(|it| Arc::clone(&it.history));
+            report.stored_bytes = self.catalog.as_ref().map_or(0, Catalog::stored_bytes);
             report.failures.clone_from(&self.failures);
         });
     }
@@ -116,7 +136,7 @@ impl Site {
         &mut self,
         files: &dyn Files,
         cluster: &dyn Cluster,
-        requested: Option<&[ClaimUid]>,
+        requested: Option<&Request>,
         outcome: &mut Outcome,
     ) -> Result<(), Problem> {
         self.catalog = Some(Catalog::read(files, Some(&self.identity.cluster))?);
@@ -125,9 +145,14 @@ impl Site {
             self.failures = Failures::default();
             return Ok(());
         }
+        self.check(
+            files,
+            cluster,
+            requested.map(|it| it.check).unwrap_or_default(),
+        )?;
         let facts = self.look(cluster)?;
         let due = match requested {
-            Some(claims) => {
+            Some(Request { claims, .. }) => {
                 let due = self.schedule.request(&facts, claims, cluster.now());
                 Some(due.ok_or_else(unknown_claims)?)
             }
@@ -138,12 +163,53 @@ impl Site {
         };
         // A full location has room again afterwards.
         self.prune(files, &facts, cluster.now(), Loose::KeepArtifacts);
-        for group in &due.groups {
-            self.copy(files, cluster, group, outcome)?;
+        for instant in instants(&due.groups, facts.is_one_application) {
+            self.copy(
+                files,
+                cluster,
+                &instant.groups,
+                instant.is_overflow,
+                outcome,
+            )?;
+        }
+        // A failed backup may have filled it again.
+        if !outcome.problems.is_empty() {
+            self.refresh(files)?;
+            self.prune(files, &facts, cluster.now(), Loose::KeepArtifacts);
         }
         if due.needs_point || !outcome.copied.is_empty() {
             outcome.point = Some(self.write_point(files, cluster, &due)?);
+            self.refresh(files)?;
             self.prune(files, &facts, cluster.now(), Loose::Delete);
+        }
+        Ok(())
+    }
+
+    fn refresh(&mut self, files: &dyn Files) -> Result<(), Problem> {
+        let Identity { cluster, site, .. } = &self.identity;
+        self.catalog
+            .get_or_insert_default()
+            .refresh(files, cluster, site)
+    }
+
+    /// Damage makes the newest point incomplete, so its claims are due.
+    fn check(
+        &mut self,
+        files: &dyn Files,
+        cluster: &dyn Cluster,
+        extent: Extent,
+    ) -> Result<(), Problem> {
+        let Some(packs) = self
+            .catalog
+            .as_ref()
+            .and_then(|it| it.packs.get(&self.identity.site))
+        else {
+            return Ok(());
+        };
+        announce(cluster, "checking the packs");
+        if self.scrub.run(files, packs, extent, cluster.now())? {
+            self.refresh(files)?;
+            self.publish(cluster);
         }
         Ok(())
     }
@@ -172,6 +238,9 @@ impl Site {
             folder: SiteFolder::of(&self.identity),
             recipients: &facts.recipients,
             present: catalog.and_then(|it| it.contents.get(&self.identity.site)),
+            packs: catalog.and_then(|it| it.packs.get(&self.identity.site)),
+            points: catalog.map_or(&[], |it| it.history.of_site(&self.identity.site)),
+            verdicts: &self.verdicts,
             count: &count,
         })
     }
@@ -181,53 +250,76 @@ impl Site {
         &mut self,
         files: &dyn Files,
         cluster: &dyn Cluster,
-        planned: &Group,
+        planned: &[&Group],
+        is_overflow: bool,
         outcome: &mut Outcome,
     ) -> Result<(), Problem> {
         let facts = self.look(cluster)?;
-        let Some(group) = as_it_is_now(planned, &facts) else {
-            return Ok(());
-        };
-        let names = Vec::from_iter(group.claims.iter().map(|it| it.name.as_str())).join(", ");
-        announce(cluster, &format!("copying {names}"));
-        let taken = cluster.now();
-        let copied = match group.claims.iter().all(|claim| claim.hold.is_none()) {
-            true => self.uploading(files, cluster, &facts, |it| cluster.copy(group, it)),
-            false => Err(Problem::new(
-                Code::VolumeInUse,
-                "its volume is being replaced",
-            )),
-        };
-        let copies = match copied {
-            Ok(copies) => copies,
-            Err(cause) => {
-                let failure = failure_of(&names, &cause);
-                for Claim { uid, .. } in &group.claims {
-                    self.schedule.copy_failed(uid, cluster.now());
-                    self.failures.claims.insert(uid.clone(), failure.clone());
-                }
-                outcome.problems.push(failure);
-                self.publish(cluster);
-                return match cause.code == Code::BackupLocation {
-                    true => Err(cause),
-                    false => Ok(()),
-                };
-            }
-        };
-        for (claim, copy) in group.claims.iter().zip(copies) {
-            let data = Data {
-                site: self.identity.site.clone(),
-                taken,
-                node: group.node.0.clone(),
-                path: claim.path.clone(),
-                addons: facts.addons.clone(),
-                recipients: facts.recipients.clone(),
-                ..copy
-            };
-            self.schedule.copied(claim.uid.clone(), data, cluster.now());
-            outcome.copied.push(claim.uid.clone());
+        let (groups, held): (Vec<_>, Vec<_>) = as_they_are_now(planned, &facts)
+            .partition(|it| it.claims.iter().all(|claim| claim.hold.is_none()));
+        for group in held {
+            let cause = Problem::new(Code::VolumeInUse, "its volume is being replaced");
+            self.fail(cluster, group, &cause, outcome);
         }
-        Ok(())
+        if groups.is_empty() {
+            return Ok(());
+        }
+        let claims = Vec::from_iter(groups.iter().flat_map(|group| &group.claims));
+        announce(
+            cluster,
+            &format!(
+                "backing up {}",
+                named(&Vec::from_iter(claims.iter().map(|it| &it.name)))
+            ),
+        );
+        // An earlier verdict does not cover the packs that this backup sends.
+        let folder = SiteFolder::of(&self.identity);
+        for claim in claims {
+            lock(&self.verdicts).remove(&folder.prefix(&claim.uid.0, &facts.recipients));
+        }
+        let results = self.uploading(files, cluster, &facts, |it| cluster.copy(&groups, it));
+        let has_company = results.iter().flatten().count() > 1;
+        let mut of_location = Ok(());
+        for (group, result) in groups.into_iter().zip(results) {
+            let copies = result.unwrap_or_else(|cause| {
+                self.fail(cluster, group, &cause, outcome);
+                if cause.code == Code::BackupLocation {
+                    of_location = Err(cause);
+                }
+                Vec::new()
+            });
+            for (claim, copy) in group.claims.iter().zip(copies) {
+                let data = Data {
+                    site: self.identity.site.clone(),
+                    is_apart: is_overflow || (has_company && copy.is_apart),
+                    node: group.node.0.clone(),
+                    path: claim.path.clone(),
+                    addons: facts.addons.clone(),
+                    recipients: facts.recipients.clone(),
+                    ..copy
+                };
+                self.schedule.copied(claim.uid.clone(), data, cluster.now());
+                outcome.copied.push(claim.uid.clone());
+            }
+        }
+        of_location
+    }
+
+    fn fail(
+        &mut self,
+        cluster: &dyn Cluster,
+        group: &Group,
+        cause: &Problem,
+        outcome: &mut Outcome,
+    ) {
+        let names = Vec::from_iter(group.claims.iter().map(|it| it.name.as_str())).join(", ");
+        let failure = failure_of(&names, cause);
+        for Claim { uid, .. } in &group.claims {
+            self.schedule.copy_failed(uid, cluster.now());
+            self.failures.claims.insert(uid.clone(), failure.clone());
+        }
+        outcome.problems.push(failure);
+        self.publish(cluster);
     }
 
     fn write_point(
@@ -269,33 +361,19 @@ impl Site {
         let Some(catalog) = &mut self.catalog else {
             return;
         };
-        let history = Arc::clone(&catalog.history);
-        let site = &self.schedule.site(&history, &self.identity, now);
-        let listed = history.points().iter().flat_map(Point::files);
-        let mut used = BTreeSet::from_iter(listed.map(|(file, _)| file));
-        used.extend(self.schedule.unlisted().map(|data| &data.archive));
-        let tidied = (catalog.contents.iter())
-            .filter(|(writer, _)| !catalog.unsure.contains(*writer))
-            .filter(|(writer, _)| retention::tidies(&history, site, writer, facts.keep_ms, now));
-        let unused = tidied.flat_map(|(_, contents)| contents).filter(|file| {
-            !used.contains(file) && (loose == Loose::Delete || !file.contains(ARTIFACTS))
-        });
-        let expired = retention::expired(&history, site, facts, now);
-        let mut doomed = Vec::from_iter(expired.into_iter().chain(unused).cloned());
-        // A point that is listed has all of its files.
-        doomed.sort_by_key(|file| !file.ends_with(".json"));
-        if let Err(problem) = doomed.iter().try_for_each(|it| catalog.delete(files, it)) {
+        let pruning = prune::Pruning {
+            site: &self.schedule.site(&catalog.history, &self.identity, now),
+            folder: SiteFolder::of(&self.identity),
+            unlisted: self.schedule.unlisted().collect(),
+            verdicts: &lock(&self.verdicts),
+            facts,
+            now,
+            loose,
+        };
+        if let Err(problem) = pruning.run(files, catalog) {
             tracing::warn!(cluster = self.identity.cluster, %problem, "cannot delete old backups");
         }
     }
-}
-
-/// What becomes of the files that no point has.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Loose {
-    /// The next point would have to upload them again.
-    KeepArtifacts,
-    Delete,
 }
 
 fn unknown_claims() -> Problem {
@@ -313,14 +391,24 @@ fn announce(cluster: &dyn Cluster, activity: &str) {
     });
 }
 
-/// While earlier groups were uploaded, a volume may have got another directory. `None` if its claims have been deleted.
-fn as_it_is_now<'a>(planned: &'a Group, facts: &'a Facts) -> Option<&'a Group> {
+/// While earlier applications were backed up, a volume may have got another directory, and a claim may have been deleted.
+fn as_they_are_now<'a>(planned: &[&'a Group], facts: &'a Facts) -> impl Iterator<Item = &'a Group> {
     let Some(coverage) = &facts.coverage else {
-        return Some(planned);
+        return Vec::from(planned).into_iter();
     };
-    let is_planned = |claim: &Claim| planned.claims.iter().any(|it| it.uid == claim.uid);
-    let mut groups = coverage.groups.iter();
-    groups.find(|group| group.claims.iter().any(is_planned))
+    let is_planned = |claim: &Claim| {
+        planned
+            .iter()
+            .flat_map(|it| &it.claims)
+            .any(|it| it.uid == claim.uid)
+    };
+    Vec::from_iter(
+        coverage
+            .groups
+            .iter()
+            .filter(|group| group.claims.iter().any(is_planned)),
+    )
+    .into_iter()
 }
 
 fn failure_of(claims: &str, cause: &Problem) -> Problem {

@@ -2,15 +2,17 @@
 
 use super::archive::{self, Contents, Verified};
 use super::key;
+use super::layout::COMPRESSED;
 use super::storage::Storage;
 use crate::init::with_owner;
+use age::stream::StreamReader;
 use age::{DecryptError, Decryptor, Identity};
 use quorate_artifacts::MAX_ARTIFACT_BYTES;
 use quorate_planner::history::Point;
 use quorate_proto::v1::{Code, Problem};
 use quorate_spec::backups::Location;
 use quorate_system::files::{make_folder, problem};
-use std::io::{self, Read};
+use std::io::{self, BufRead, Read};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -48,8 +50,12 @@ impl Source {
     ) -> Result<T, Problem> {
         let name = self.point.archive.as_ref();
         let name = name.ok_or_else(|| self.missing("its snapshot of the cluster"))?;
-        archive::read(self.vault.decrypt(name)?, then)
-            .map_err(|error| self.vault.damaged(name, &error))
+        let decrypted = self.vault.decrypt(name)?;
+        let read = match name.ends_with(COMPRESSED) {
+            true => zstd::Decoder::new(decrypted).and_then(|it| archive::read(it, then)),
+            false => archive::read(decrypted, then),
+        };
+        read.map_err(|error| self.vault.damaged(name, &error))
     }
 
     /// Writes an artifact into a coordinator's state directory, unless it is there.
@@ -89,14 +95,14 @@ impl Source {
 
 impl Vault {
     pub fn open(location: &Location, identity: &Path) -> Result<Self, Problem> {
-        let unusable = |cause: String| {
-            Problem::new(Code::BackupKey, "cannot read the age identity")
-                .at(identity.display().to_string())
-                .because(cause)
-                .next("give the file that age-keygen has written; decrypt it first if it has a passphrase")
-        };
-        let identities = std::fs::File::open(identity).and_then(key::read);
-        let identities = identities.map_err(|error| unusable(error.to_string()))?;
+        let name = identity.display().to_string();
+        let file = std::fs::File::open(identity).map_err(|error| unusable_key(&name, &error))?;
+        Vault::with_key(location, file, &name)
+    }
+
+    /// `name` says where the key is from.
+    pub fn with_key(location: &Location, key: impl Read, name: &str) -> Result<Self, Problem> {
+        let identities = key::read(key).map_err(|error| unusable_key(name, &error))?;
         let storage = Storage::open(location)?;
         Ok(Vault {
             storage,
@@ -112,19 +118,13 @@ impl Vault {
         }
     }
 
-    /// Passes the tar archive of a volume to `then`.
-    pub fn read_volume<T>(
-        &self,
-        name: &str,
-        then: impl FnOnce(&mut dyn Read) -> io::Result<T>,
-    ) -> Result<T, Problem> {
-        then(&mut self.decrypt(name)?).map_err(|error| self.damaged(name, &error))
+    pub(super) fn decryptor<R: BufRead>(&self, file: R) -> Result<StreamReader<R>, DecryptError> {
+        let identities = self.identities.iter().map(|it| &**it as &dyn Identity);
+        Decryptor::new_buffered(file)?.decrypt(identities)
     }
 
-    fn decrypt(&self, name: &str) -> Result<impl Read + Send + use<>, Problem> {
-        let identities = self.identities.iter().map(|it| &**it as &dyn Identity);
-        let decrypted = Decryptor::new_buffered(io::BufReader::new(self.storage.read(name)?))
-            .and_then(|it| it.decrypt(identities));
+    pub(super) fn decrypt(&self, name: &str) -> Result<impl Read + Send + use<>, Problem> {
+        let decrypted = self.decryptor(io::BufReader::new(self.storage.read(name)?));
         decrypted.map_err(|error| match matches!(error, DecryptError::NoMatchingKeys) {
             true => Problem::new(Code::BackupKey, "the age identity does not decrypt this backup")
                 .at(self.storage.url(name))
@@ -133,7 +133,7 @@ impl Vault {
         })
     }
 
-    fn damaged(&self, name: &str, error: &(dyn std::error::Error + 'static)) -> Problem {
+    pub(super) fn damaged(&self, name: &str, error: &(dyn std::error::Error + 'static)) -> Problem {
         Problem::new(
             Code::BackupDamaged,
             "the backup is damaged, or its download was interrupted",
@@ -144,6 +144,13 @@ impl Vault {
             "run the command again, or choose another backup: quorate backups list --from LOCATION",
         )
     }
+}
+
+fn unusable_key(name: &str, cause: &io::Error) -> Problem {
+    Problem::new(Code::BackupKey, "cannot read the age identity")
+        .at(name)
+        .because(cause.to_string())
+        .next("give the file that age-keygen has written; decrypt it first if it has a passphrase")
 }
 
 #[cfg(test)]
@@ -233,7 +240,7 @@ mod tests {
         );
         let path = folder.path().join(point.archive.unwrap());
         let mut bytes = std::fs::read(&path).unwrap();
-        bytes[150_000] ^= 1;
+        *bytes.last_mut().unwrap() ^= 1;
         std::fs::write(path, bytes).unwrap();
         assert_eq!(read(&folder, &folder).err().unwrap(), "backup-damaged");
     }

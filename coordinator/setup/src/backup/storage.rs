@@ -9,6 +9,7 @@ use folder::Folder;
 use quorate_proto::v1::{Code, Problem};
 use quorate_spec::backups::Location;
 use std::io::{self, ErrorKind, Read, Write};
+use std::ops::Range;
 
 pub struct Storage {
     location: String,
@@ -18,6 +19,15 @@ pub struct Storage {
 enum Backend {
     Folder(Folder),
     Bucket(Box<Bucket>),
+}
+
+/// A file in a listing.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Object {
+    pub name: String,
+    pub bytes: u64,
+    /// By the location's clock.
+    pub modified_ms: i64,
 }
 
 /// Writes a file's content. After an error, the file does not exist.
@@ -60,6 +70,34 @@ impl Storage {
             Backend::Bucket(bucket) => bucket.list(folder),
         };
         names.map_err(|error| self.failed("list", folder, error))
+    }
+
+    /// The files in `folder`, with their sizes.
+    pub fn objects(&self, folder: &str) -> Result<Vec<Object>, Problem> {
+        let objects = match &self.backend {
+            Backend::Folder(root) => root.objects(folder),
+            Backend::Bucket(bucket) => bucket.objects(folder),
+        };
+        objects.map_err(|error| self.failed("list", folder, error))
+    }
+
+    /// It is shorter if the file ends before the range does. `None` if the file is missing, or its disk cannot read that part.
+    pub fn read_range(&self, name: &str, range: Range<u64>) -> Result<Option<Vec<u8>>, Problem> {
+        let content = match &self.backend {
+            Backend::Folder(root) => root.read_range(name, range),
+            Backend::Bucket(bucket) => bucket.get_range(name, range),
+        };
+        match content {
+            Err(error)
+                if error.kind() == ErrorKind::NotFound
+                    || error.raw_os_error() == Some(nix::libc::EIO) =>
+            {
+                Ok(None)
+            }
+            content => content
+                .map(Some)
+                .map_err(|error| self.failed("read", name, error)),
+        }
     }
 
     pub fn read(&self, name: &str) -> Result<Box<dyn Read + Send>, Problem> {

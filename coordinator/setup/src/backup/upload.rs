@@ -2,7 +2,10 @@
 
 use super::files::Files;
 use super::layout::SiteFolder;
+use super::packs::Packs;
+use super::shelf::{Shelf, Verdicts};
 use super::storage::Fill;
+use quorate_planner::history::Point;
 use quorate_planner::model::ClaimUid;
 use quorate_proto::v1::Problem;
 use std::collections::BTreeSet;
@@ -15,17 +18,33 @@ pub struct Upload<'a> {
     pub(super) recipients: &'a str,
     /// The paths of the files that the site has there.
     pub(super) present: Option<&'a BTreeSet<String>>,
+    pub(super) packs: Option<&'a Packs>,
+    /// The site's points, oldest first.
+    pub(super) points: &'a [Point],
+    pub(super) verdicts: &'a Verdicts,
     pub(super) count: &'a dyn Fn(u64),
+}
+
+impl<'a> Upload<'a> {
+    pub fn shelf(&self, claim: &ClaimUid) -> Shelf<'a> {
+        let prefix = self.folder.prefix(&claim.0, self.recipients);
+        let trees = (self.points.iter().rev())
+            .filter_map(|point| point.claim(claim)?.data.as_ref()?.tree());
+        Shelf {
+            files: self.files,
+            present: self.packs.and_then(|it| it.0.get(&prefix)),
+            trees: trees.filter(|tree| tree.prefix == prefix).collect(),
+            verdicts: self.verdicts,
+            added: Default::default(),
+            prefix,
+        }
+    }
 }
 
 /// Each of these methods returns the path of its file.
 impl Upload<'_> {
     pub fn archive(&self, id: &str, fill: Fill<'_>) -> Result<String, Problem> {
         self.write(self.folder.archive(id), fill)
-    }
-
-    pub fn volume(&self, id: &str, claim: &ClaimUid, fill: Fill<'_>) -> Result<String, Problem> {
-        self.write(self.folder.volume(id, &claim.0), fill)
     }
 
     pub fn artifact(&self, sha256: &str, fill: Fill<'_>) -> Result<String, Problem> {

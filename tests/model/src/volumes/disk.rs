@@ -48,6 +48,7 @@ impl<X> Model<X> {
             DiskEffect::Copy(copies) => {
                 disk.copy(copies, order)?;
                 run.result.copied = Some(Copied {
+                    at_common_instant: false,
                     consistency: Consistency::Paused.into(),
                     paused_ms: 1,
                 });

@@ -1,45 +1,34 @@
-//! The orders that copy, send and receive the data of volumes outside an operation. The daemon relays the data itself.
+//! The orders that back up, send and receive the data of volumes outside an operation. The daemon relays the data itself.
 
 use crate::api::Engine;
 use crate::execute::orders::{self, volumes};
 use crate::execute::query;
 use quorate_planner::backups::Group;
 use quorate_planner::model::{
-    Claim, ClaimUid, DesiredVolumes, DirectoryChange, DirectoryState, StepKind, VOLUME_SECONDS,
+    Claim, ClaimUid, DesiredVolumes, DirectoryState, StepKind, VOLUME_SECONDS,
 };
 use quorate_proto::v1::order::Action;
-use quorate_proto::v1::{Code, Copied, ImportVolumeHeader, Problem, ReceiveVolume, SendVolume};
+use quorate_proto::v1::{
+    Code, Copied, ImportProgress, ImportVolumeHeader, OrderResult, Problem, ReceiveVolume,
+    SendVolume,
+};
 use quorate_proto::volumes::{DEFAULT_DIRECTORY, DirectoryPath, root};
-use quorate_state::{ClusterRecord, desired};
+use quorate_state::ClusterRecord;
 
 impl Engine {
-    /// Returns the paths of the copies, in the order of the claims.
-    pub async fn copy_for_backup(
+    /// Tells the group's node to back it up under this transfer ID, and waits until it has.
+    pub async fn send_backup(
         &self,
         record: &ClusterRecord,
         group: &Group,
-        id: &str,
-    ) -> Result<(Vec<String>, Copied), Problem> {
-        let shared = &self.shared;
+        transfer: String,
+    ) -> Result<Copied, Problem> {
         let node = &group.node.0;
-        let desired = desired::desired_state(record).volumes;
-        let copy = |claim: &Claim| {
-            desired.directory(claim, Some(id), DirectoryState::Outgoing, shared.now())
-        };
-        let copies = Vec::from_iter(
-            group
-                .claims
-                .iter()
-                .map(|claim| (claim.clone(), copy(claim))),
-        );
-        let action = volumes::copy(&record.spec, &copies);
-        let order = orders::standalone(shared, record, node, VOLUME_SECONDS, action);
-        let done = query::lasting(shared, node, order).await;
-        let copied = done
-            .map_err(|it| self.advise_on_room(record, node, it))?
-            .copied;
-        let paths = copies.into_iter().map(|(_, directory)| directory.path);
-        Ok((paths.collect(), copied.unwrap_or_default()))
+        let action = volumes::back_up(&record.spec, &group.claims, transfer);
+        let order = orders::standalone(&self.shared, record, node, VOLUME_SECONDS, action);
+        let done = query::lasting(&self.shared, node, order).await;
+        let result = done.map_err(|it| self.advise_on_room(record, node, it))?;
+        Ok(result.copied.unwrap_or_default())
     }
 
     /// Tells the node to send the directory under this transfer ID, and waits until it has been sent.
@@ -52,12 +41,7 @@ impl Engine {
         let transfer = transfer.to_owned();
         self.order_without_cluster(node, Action::SendVolume(SendVolume { path, transfer }))
             .await
-    }
-
-    pub async fn delete_directories(&self, node: &str, paths: Vec<String>) -> Result<(), Problem> {
-        let changes = Vec::from_iter(paths.into_iter().map(DirectoryChange::Delete));
-        self.order_without_cluster(node, volumes::change_directories(&changes))
-            .await
+            .map(drop)
     }
 
     /// Tells the node to unpack the transfer into a new directory, and waits until that is whole.
@@ -66,7 +50,7 @@ impl Engine {
         caller: &str,
         header: ImportVolumeHeader,
         transfer: &str,
-    ) -> Result<(), Problem> {
+    ) -> Result<Option<ImportProgress>, Problem> {
         let shared = &self.shared;
         let node = &header.node;
         let new = DesiredVolumes {
@@ -89,17 +73,21 @@ impl Engine {
                 .next("choose another backup")
         })?;
         let detail = format!("{:.320} to {node:.64}", header.claim);
-        shared.audit(caller, "import-volume", detail).await?;
+        if !header.resumption.is_some_and(|it| it.only_asks) {
+            shared.audit(caller, "import-volume", detail).await?;
+        }
         let action = Action::ReceiveVolume(ReceiveVolume {
             directory: Some(volumes::directory(&directory)),
             transfer: transfer.to_owned(),
             from: None,
+            resumption: header.resumption,
         });
         let done = self.order_without_cluster(node, action).await;
-        done.map_err(|problem| match shared.record_of(node) {
-            Ok(Some(record)) => self.advise_on_room(&record, node, problem),
-            Ok(None) | Err(_) => problem,
-        })
+        done.map(|result| result.imported)
+            .map_err(|problem| match shared.record_of(node) {
+                Ok(Some(record)) => self.advise_on_room(&record, node, problem),
+                Ok(None) | Err(_) => problem,
+            })
     }
 
     fn directory_for(&self, header: &ImportVolumeHeader) -> Result<String, Problem> {
@@ -135,8 +123,12 @@ impl Engine {
         Ok(receive.from.map(|from| (from.node, from.path)))
     }
 
-    async fn order_without_cluster(&self, node: &str, action: Action) -> Result<(), Problem> {
+    async fn order_without_cluster(
+        &self,
+        node: &str,
+        action: Action,
+    ) -> Result<OrderResult, Problem> {
         let order = self.shared.order(VOLUME_SECONDS, action);
-        query::lasting(&self.shared, node, order).await.map(drop)
+        query::lasting(&self.shared, node, order).await
     }
 }

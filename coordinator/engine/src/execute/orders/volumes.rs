@@ -70,6 +70,7 @@ pub fn carry(from: &Claim, to: &Directory) -> Action {
         directory: Some(directory(to)),
         transfer: String::new(),
         from: Some(claim(from)),
+        resumption: None,
     })
 }
 
@@ -78,11 +79,23 @@ pub fn copy(spec: &Spec, copies: &[(Claim, Directory)]) -> Action {
         claim: Some(claim(from)),
         to: Some(directory(to)),
     };
-    let settings = spec.volume_backups.as_ref();
     Action::CopyVolumes(CopyVolumes {
         volumes: copies.iter().map(copy).collect(),
-        max_pause_ms: 1_000 * settings.map_or(DEFAULT_PAUSE_SECONDS, |it| it.max_pause_seconds),
+        max_pause_ms: max_pause_ms(spec),
     })
+}
+
+pub fn back_up(spec: &Spec, claims: &[Claim], transfer: String) -> Action {
+    Action::SendBackup(v1::SendBackup {
+        claims: claims.iter().map(claim).collect(),
+        max_pause_ms: max_pause_ms(spec),
+        transfer,
+    })
+}
+
+fn max_pause_ms(spec: &Spec) -> u32 {
+    let settings = spec.volume_backups.as_ref();
+    1_000 * settings.map_or(DEFAULT_PAUSE_SECONDS, |it| it.max_pause_seconds)
 }
 
 fn claim_at(of: &Claim, place: Option<&Place>) -> v1::Claim {

@@ -123,7 +123,6 @@ fn a_directory_is_deleted_only_when_it_is_due_and_not_the_last_of_its_claim() {
     let missing: Edit = |facts, _| lose_directory(facts);
     let unknown: Edit = |facts, _| facts.volumes.listing = Observed::Unknown;
     let low: Edit = |facts, _| disk(facts, "n2").is_low = true;
-    let uploading: Edit = |facts, _| facts.volumes.running_backup = Some("ID".to_owned());
     let jumped: Edit = |facts, _| facts.volumes.clock_doubt_ms = 2 * DAY_MS;
     let unseen: Edit = |facts, _| {
         db(facts).node = Some(name("n3"));
@@ -151,7 +150,6 @@ fn a_directory_is_deleted_only_when_it_is_due_and_not_the_last_of_its_claim() {
         (low, "db.ID", Staged, 0, false),
         (missing, "db.ID", Copy, DAY_MS, false),
         (same, "db.ID", Outgoing, 0, true),
-        (uploading, "db.ID", Outgoing, DAY_MS, false),
         (missing, "db.ID", Outgoing, DAY_MS, false),
         (missing, "db.ID", Abandoned, 0, true),
     ];

@@ -10,7 +10,7 @@ mod transport;
 mod upload;
 mod watch;
 
-use super::Fill;
+use super::{Fill, Object};
 use download::Download;
 use object_store::aws::{AmazonS3, AmazonS3Builder, AwsCredential};
 use object_store::list::{PaginatedListOptions, PaginatedListResult, PaginatedListStore};
@@ -20,6 +20,7 @@ use quorate_spec::backups;
 use refusal::Refusal;
 use reqwest::{Certificate, Client, ClientBuilder, Url, redirect};
 use std::io::{self, Error, ErrorKind, Read};
+use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use transport::Transport;
@@ -71,25 +72,71 @@ impl Bucket {
     }
 
     pub fn list(&self, folder: &str) -> io::Result<Vec<String>> {
+        let (files, folders) = self.entries(folder)?;
+        Ok(files
+            .into_iter()
+            .map(|file| file.name)
+            .chain(folders)
+            .collect())
+    }
+
+    pub fn objects(&self, folder: &str) -> io::Result<Vec<Object>> {
+        Ok(self.entries(folder)?.0)
+    }
+
+    /// The files, and the names of the directories.
+    fn entries(&self, folder: &str) -> io::Result<(Vec<Object>, Vec<String>)> {
         let store = self.store()?;
         let folder = format!("{}{folder}", self.prefix);
-        let mut names = Vec::new();
+        let name = |key: &Path| Some(key.as_ref().strip_prefix(&folder)?.to_owned());
+        let (mut files, mut folders) = (Vec::new(), Vec::new());
         let mut options = PaginatedListOptions::default();
         for _ in 0..MAX_PAGES {
             let page = self.page(store, &folder, options.clone())?;
-            let files = page.result.objects.iter().map(|it| &it.location);
-            let keys = files.chain(&page.result.common_prefixes);
-            names.extend(keys.filter_map(|it| Some(it.as_ref().strip_prefix(&folder)?.to_owned())));
+            files.extend(page.result.objects.iter().filter_map(|it| {
+                Some(Object {
+                    name: name(&it.location)?,
+                    bytes: it.size,
+                    modified_ms: it.last_modified.timestamp_millis(),
+                })
+            }));
+            folders.extend(page.result.common_prefixes.iter().filter_map(name));
             options.page_token = page.page_token.filter(|it| !it.is_empty());
             if options.page_token.is_none() {
-                return Ok(names);
+                return Ok((files, folders));
             }
         }
         Err(Error::other("it has too many objects"))
     }
 
+    pub fn get_range(&self, name: &str, range: Range<u64>) -> io::Result<Vec<u8>> {
+        let (store, key) = (self.store()?, self.key(name)?);
+        let mut content = Vec::new();
+        match Download::start(
+            store.clone(),
+            key.clone(),
+            Some(range.clone()),
+            self.limits.patience,
+        ) {
+            Ok(mut download) => download.read_to_end(&mut content).map(|_| content),
+            Err(error) if [ErrorKind::NotFound, ErrorKind::TimedOut].contains(&error.kind()) => {
+                Err(error)
+            }
+            // A store refuses a range that begins behind the object's end.
+            Err(error) => match Watch::new(self.limits.patience).block_on(store.head(&key)) {
+                Ok(object) if object.size <= range.start => Ok(content),
+                Ok(_) | Err(_) => Err(error),
+            },
+        }
+    }
+
     pub fn get(&self, name: &str) -> io::Result<impl Read + Send + use<>> {
-        Download::start(self.store()?.clone(), self.key(name)?, self.limits.patience)
+        Download::start(
+            self.store()?.clone(),
+            self.key(name)?,
+            None,
+            self.limits.patience,
+        )
     }
 
     pub fn delete(&self, name: &str) -> io::Result<()> {

@@ -9,13 +9,18 @@ mod reserve;
 mod tests;
 mod worker;
 
-use super::Fill;
+use super::{Fill, Object};
 use mount::Mount;
 use owner::or_as_owner;
 use part::Part;
+use quorate_proto::sync::lock;
+use std::collections::BTreeSet;
 use std::fs::{self, File};
-use std::io::{self, BufReader, BufWriter, ErrorKind, Read, Write};
+use std::io::{self, BufReader, BufWriter, ErrorKind, Read, Seek, SeekFrom, Write};
+use std::ops::Range;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::Mutex;
 use std::time::Duration;
 use worker::Worker;
 
@@ -24,12 +29,16 @@ const PATIENCE: Duration = Duration::from_secs(90);
 /// Each is written and synced in one call, which ends in time at 0.4 Mbit/s.
 const WRITE_BYTES: usize = 4 << 20;
 const READ_BYTES: usize = 256 << 10;
+/// Each may be a request to a server.
+const STATS_PER_CALL: usize = 1_000;
 /// The pace that is expected of a file system which sends a file only at its end.
 const LATE_BYTES_PER_SECOND: u64 = 1 << 20;
 
 pub struct Folder {
     root: PathBuf,
     patience: Duration,
+    /// The directories that have been searched for what a crash has left.
+    tidied: Mutex<BTreeSet<PathBuf>>,
 }
 
 impl Folder {
@@ -37,6 +46,7 @@ impl Folder {
         Folder {
             root: root.to_owned(),
             patience: PATIENCE,
+            tidied: Mutex::default(),
         }
     }
 
@@ -49,10 +59,39 @@ impl Folder {
     }
 
     pub fn list(&self, folder: &str) -> io::Result<Vec<String>> {
-        const ABSENT: [ErrorKind; 2] = [ErrorKind::NotFound, ErrorKind::NotADirectory];
-        match self.call(folder, |path| or_as_owner(path, names)) {
-            Err(error) if ABSENT.contains(&error.kind()) => Ok(Vec::new()),
-            names => names,
+        empty_if_absent(self.call(folder, |path| or_as_owner(path, names)))
+    }
+
+    pub fn objects(&self, folder: &str) -> io::Result<Vec<Object>> {
+        let mut all = Vec::new();
+        for names in self.list(folder)?.chunks(STATS_PER_CALL) {
+            let names = names.to_vec();
+            all.extend(self.call(folder, move |path| {
+                or_as_owner(path, |path| objects(path, &names))
+            })?);
+        }
+        Ok(all)
+    }
+
+    pub fn read_range(&self, name: &str, range: Range<u64>) -> io::Result<Vec<u8>> {
+        let path = self.root.join(name);
+        let open = move || {
+            let mut file = or_as_owner(&path, |path| File::open(path))?;
+            file.seek(SeekFrom::Start(range.start))?;
+            Ok(file.take(range.end - range.start))
+        };
+        let mut file = Worker::open(&self.root, self.patience, open)?;
+        let mut content = Vec::new();
+        loop {
+            let before = content.len();
+            content = file.run(move |file| {
+                content.reserve(file.limit() as usize);
+                file.take(WRITE_BYTES as u64).read_to_end(&mut content)?;
+                Ok(content)
+            })?;
+            if content.len() - before < WRITE_BYTES {
+                return Ok(content);
+            }
         }
     }
 
@@ -65,9 +104,12 @@ impl Folder {
 
     pub fn write(&self, name: &str, fill: Fill<'_>) -> io::Result<()> {
         let (root, name) = (self.root.clone(), name.to_owned());
+        let tidies = Path::new(&name)
+            .parent()
+            .is_none_or(|it| lock(&self.tidied).insert(it.to_owned()));
         let writing = Writing {
             part: Worker::open(&self.root, self.patience, move || {
-                Part::create(&root, &name)
+                Part::create(&root, &name, tidies)
             })?,
             unsynced_bytes: 0,
         };
@@ -100,6 +142,30 @@ impl Folder {
         let path = self.root.join(name);
         worker::once(&self.root, self.patience, move || job(&path))
     }
+}
+
+fn empty_if_absent(names: io::Result<Vec<String>>) -> io::Result<Vec<String>> {
+    const ABSENT: [ErrorKind; 2] = [ErrorKind::NotFound, ErrorKind::NotADirectory];
+    match names {
+        Err(error) if ABSENT.contains(&error.kind()) => Ok(Vec::new()),
+        names => names,
+    }
+}
+
+fn objects(folder: &Path, names: &[String]) -> io::Result<Vec<Object>> {
+    let mut objects = Vec::new();
+    for name in names {
+        match fs::metadata(folder.join(name)) {
+            Ok(file) => objects.push(Object {
+                name: name.clone(),
+                bytes: file.len(),
+                modified_ms: file.mtime().saturating_mul(1_000) + file.mtime_nsec() / 1_000_000,
+            }),
+            Err(error) if error.kind() == ErrorKind::NotFound => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(objects)
 }
 
 fn names(folder: &Path) -> io::Result<Vec<String>> {

@@ -4,8 +4,9 @@ use super::watch::Watch;
 use bytes::{Buf, Bytes};
 use object_store::aws::AmazonS3;
 use object_store::path::Path;
-use object_store::{GetOptions, GetRange, ObjectMeta, ObjectStore, ObjectStoreExt};
+use object_store::{GetOptions, GetRange, ObjectMeta, ObjectStore};
 use std::io::{self, Read};
+use std::ops::Range;
 use std::pin::Pin;
 use std::time::Duration;
 use tokio_stream::{Stream, StreamExt};
@@ -18,19 +19,26 @@ pub struct Download {
     object: ObjectMeta,
     patience: Duration,
     stream: Pin<Box<dyn Stream<Item = object_store::Result<Bytes>> + Send>>,
-    received: u64,
+    /// What has yet to arrive.
+    rest: Range<u64>,
     chunk: Bytes,
 }
 
 impl Download {
-    pub fn start(store: AmazonS3, key: Path, patience: Duration) -> io::Result<Self> {
-        let response = Watch::new(patience).block_on(store.get(&key))?;
+    pub fn start(
+        store: AmazonS3,
+        key: Path,
+        range: Option<Range<u64>>,
+        patience: Duration,
+    ) -> io::Result<Self> {
+        let options = GetOptions::new().with_range(range);
+        let response = Watch::new(patience).block_on(store.get_opts(&key, options))?;
         Ok(Download {
             store,
             object: response.meta.clone(),
             patience,
+            rest: response.range.clone(),
             stream: response.into_stream(),
-            received: 0,
             chunk: Bytes::new(),
         })
     }
@@ -41,8 +49,12 @@ impl Download {
             if let Ok(Some(Ok(chunk))) = tokio::time::timeout(stall, self.stream.next()).await {
                 return Ok(chunk);
             }
+            let range = match self.rest.end == self.object.size {
+                true => GetRange::Offset(self.rest.start),
+                false => GetRange::Bounded(self.rest.clone()),
+            };
             let rest = GetOptions::new()
-                .with_range(Some(GetRange::Offset(self.received)))
+                .with_range(Some(range))
                 .with_if_match(self.object.e_tag.clone());
             let response = self.store.get_opts(&self.object.location, rest).await?;
             self.stream = response.into_stream();
@@ -59,9 +71,9 @@ impl Download {
 
 impl Read for Download {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        while self.chunk.is_empty() && self.received < self.object.size {
+        while self.chunk.is_empty() && !self.rest.is_empty() {
             self.chunk = Watch::new(self.patience).block_on(self.next_chunk())?;
-            self.received += self.chunk.len() as u64;
+            self.rest.start += self.chunk.len() as u64;
         }
         (&mut self.chunk).reader().read(into)
     }

@@ -42,11 +42,13 @@ impl Drop for Cleanup {
 }
 
 impl Part {
-    pub fn create(root: &Path, name: &str) -> io::Result<Self> {
+    pub fn create(root: &Path, name: &str, tidies: bool) -> io::Result<Self> {
         let is_shared = modes::make_folders(root, name)?;
         let target = root.join(name);
         let folder = target.parent().unwrap_or(root);
-        modes::entries(folder).for_each(|it| remove_if_interrupted(&it));
+        if tidies {
+            modes::entries(folder).for_each(|it| remove_if_interrupted(&it));
+        }
         let mount = Mount::of(folder)?;
         let part = tempfile::Builder::new()
             .prefix(&*OF_PROCESS)
