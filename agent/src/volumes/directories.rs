@@ -172,12 +172,25 @@ impl Directory {
         let is_whole = self.is_whole()?;
         let is_used =
             is_whole && (record.state() != wanted.state() || self.check_unused().is_err());
+        if is_whole && !is_used {
+            self.renew(wanted)?;
+        }
         let is_resumable = exists(&self.incomplete())? && !is_whole;
         Ok(ImportProgress {
             whole: is_whole && !is_used,
             used: is_used,
             bytes: record.imported_bytes.filter(|_| is_resumable).unwrap_or(0),
         })
+    }
+
+    /// A whole import that is wanted again counts as new. It would otherwise expire early, or lose to a later import of other data.
+    fn renew(&self, wanted: &VolumeDirectory) -> Result<()> {
+        let _root = self.lock_root()?;
+        let Some(mut record) = self.record()?.filter(|it| it.state() == wanted.state()) else {
+            return Ok(());
+        };
+        record.since_unix_ms = wanted.since_unix_ms;
+        Ok(files::write_json(&self.record_path(), &record)?)
     }
 
     /// Continues an import that has got at least so far.
