@@ -58,7 +58,6 @@ async fn print_files(
     let reading = blocking(move || {
         let closed = |_| io::Error::from(ErrorKind::BrokenPipe);
         let mut send = |file: File| sender.blocking_send(file).map_err(closed);
-        vault.ensure_opens_data(&data)?;
         vault.list_files(&data, &path, &mut send)
     });
     let printing = async move {

@@ -73,7 +73,7 @@ pub async fn read(
     streams: &Streams,
     from: &str,
     cluster: Option<String>,
-) -> Outcome<(Storage, Arc<History>)> {
+) -> Outcome<(Storage, Catalog)> {
     let location = location(from)?;
     let (storage, catalog) = blocking(move || {
         let storage = Storage::open(&location)?;
@@ -82,7 +82,7 @@ pub async fn read(
     })
     .await?;
     warn_of_unreadable(streams, &catalog);
-    Ok((storage, catalog.history))
+    Ok((storage, catalog))
 }
 
 fn warn_of_unreadable(streams: &Streams, catalog: &Catalog) {
@@ -99,8 +99,8 @@ pub async fn list(
     from: &str,
     cluster: Option<String>,
 ) -> Outcome<RestorePoints> {
-    let (storage, history) = read(streams, from, cluster).await?;
-    let points = history.newest_first();
+    let (storage, catalog) = read(streams, from, cluster).await?;
+    let points = catalog.history.newest_first();
     let snapshot = |point: &&Point| {
         let archive = point
             .archive
@@ -120,7 +120,7 @@ pub async fn list(
     Ok(RestorePoints {
         points: points.iter().map(describe).collect(),
         snapshots: points.iter().filter_map(snapshot).collect(),
-        stored_bytes: 0,
+        stored_bytes: catalog.stored_bytes(),
     })
 }
 

@@ -70,8 +70,8 @@ pub async fn run(session: &Session<'_>, command: VolumeCommand) -> Outcome<Exit>
                 Some(name) => name,
                 None => resolve_cluster(&session.open().await?, None).await?,
             };
-            let (_, history) = restore_points::read(streams, &from, Some(cluster)).await?;
-            show(streams, output.output, &StoredBackups::of(&history))
+            let (_, catalog) = restore_points::read(streams, &from, Some(cluster)).await?;
+            show(streams, output.output, &StoredBackups::of(&catalog.history))
         }
         VolumeCommand::Restore(args) => restore::run(&session.open().await?, args).await,
         VolumeCommand::Revert {

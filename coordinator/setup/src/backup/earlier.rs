@@ -159,6 +159,7 @@ fn of_volumes(cluster: &str, entry: &VolumesEntry) -> Point {
             content: Content::Archive(format!("{stem}-{uid}.tar.age")),
             taken: at(backup.taken_unix_ms.unsigned_abs()),
             bytes: backup.bytes,
+            sent_bytes: backup.bytes,
             consistency: backup.consistency.parse().unwrap_or_default(),
             paused_ms: backup.paused_ms,
             node: entry.node.clone(),
