@@ -18,8 +18,8 @@ use std::ops::RangeInclusive;
 const MINUTE: u64 = 60_000;
 const HOUR: u64 = 60 * MINUTE;
 const DAY: u64 = 24 * HOUR;
-const KEEP_MS: u64 = 2 * DAY;
-const DATA_EVERY_MS: u64 = 12 * HOUR;
+/// Once the faults are over, each step is this long, and has a backup.
+const CALM_STEP_MS: u64 = 12 * HOUR;
 const STEPS: usize = 120;
 const MAX_SITES: usize = 6;
 /// All sites have the same name, as the customers of one application do.
@@ -27,6 +27,32 @@ const NAME: &str = "wiki";
 const CLAIMS: [&str; 3] = ["wiki/db", "wiki/files", "wiki/cache"];
 
 type Counts = BTreeMap<&'static str, u64>;
+
+/// What the cluster files of all sites say.
+#[derive(Clone, Copy)]
+struct Policy {
+    keep_ms: u64,
+    data_every_ms: u64,
+    is_thinned: bool,
+}
+
+impl Policy {
+    /// Only every fourth schedule thins, because that needs a long history, which each look at the location reads.
+    fn of(seed: u64) -> Self {
+        match seed.is_multiple_of(4) {
+            true => Policy {
+                keep_ms: 9 * DAY,
+                data_every_ms: HOUR,
+                is_thinned: true,
+            },
+            false => Policy {
+                keep_ms: 2 * DAY,
+                data_every_ms: CALM_STEP_MS,
+                is_thinned: false,
+            },
+        }
+    }
+}
 
 struct World {
     random: Random,
@@ -191,7 +217,7 @@ impl World {
 fn run(seed: u64, trace: bool) -> (Vec<String>, Counts) {
     let mut world = World {
         random: Random::new(seed),
-        location: Location::default(),
+        location: Location::new(Policy::of(seed)),
         sites: Vec::new(),
         reached: Counts::new(),
         trace,
@@ -209,8 +235,8 @@ fn run(seed: u64, trace: bool) -> (Vec<String>, Counts) {
     }
     world.location.set(Trouble::None);
     world.sites.iter_mut().for_each(SimulatedSite::heal);
-    for _ in 0..2 * KEEP_MS / DATA_EVERY_MS {
-        world.step(DATA_EVERY_MS);
+    for _ in 0..2 * world.location.policy.keep_ms / CALM_STEP_MS {
+        world.step(CALM_STEP_MS);
     }
     checks::check_convergence(&world.location, &world.sites);
     (world.location.violations(), world.reached)
@@ -245,6 +271,8 @@ mod tests {
             "another site is installed on the location",
             "a deleted claim's last point is checked",
             "a restore of a claim asks",
+            "a point is thinned out",
+            "two copies share a pack",
             "an age is checked",
             "an age is checked after a jump",
         ] {

@@ -2,14 +2,14 @@
 //! checks that no site changes another's history.
 
 use super::location::{Access, Location};
-use super::site::{Model, SimulatedSite};
-use super::{CLAIMS, DATA_EVERY_MS, KEEP_MS, NAME};
+use super::site::{Model, SimulatedSite, time_of};
+use super::{CALM_STEP_MS, CLAIMS, DAY, HOUR, NAME};
 use quorate_planner::history::age::{Observer, lacks_a_claim};
 use quorate_planner::history::choice::{self, Choice};
 use quorate_planner::history::{History, Point};
 use quorate_setup::backup::catalog::Catalog;
-use quorate_setup::backup::layout::SiteFolder;
-use std::collections::BTreeSet;
+use quorate_setup::backup::layout::{PACKS, SiteFolder};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// What has been checked, for the coverage.
@@ -26,9 +26,11 @@ pub fn check(location: &Location, sites: &[SimulatedSite]) -> Reached {
     for point in history.points().iter().filter(|it| it.archive.is_none()) {
         location.violated(format!("{} is listed without its snapshot", point.id));
     }
+    check_packs(location, &history, &mut reached);
     let has_wrong_clock = sites.iter().any(|site| site.model.has_jumped);
     for site in sites {
         check_last_points(location, site, &mut reached);
+        check_thinning(location, &history, site, &mut reached);
         if site.is_running() && !site.model.identity.is_rehearsal {
             check_age(
                 location,
@@ -43,13 +45,71 @@ pub fn check(location: &Location, sites: &[SimulatedSite]) -> Reached {
     reached
 }
 
+/// The IDs of the copies that use each pack, by the path with which the pack's files begin.
+fn used_packs(history: &History) -> BTreeMap<String, BTreeSet<&String>> {
+    let mut used = BTreeMap::<_, BTreeSet<_>>::new();
+    for (_, data) in history.points().iter().flat_map(Point::data) {
+        let Some(tree) = data.tree() else {
+            continue;
+        };
+        for id in tree.packs.iter() {
+            let copies = used.entry(format!("{}{id}", tree.prefix)).or_default();
+            copies.insert(&data.id);
+        }
+    }
+    used
+}
+
+/// No point that is listed has lost a pack.
+fn check_packs(location: &Location, history: &History, reached: &mut Reached) {
+    let used = used_packs(history);
+    for (pack, copies) in &used {
+        if !location.has(&format!("{pack}.age")) {
+            location.violated(format!("{pack} is deleted, although {copies:?} need it"));
+        }
+    }
+    if used.values().any(|copies| copies.len() > 1) {
+        reached.push("two copies share a pack");
+    }
+}
+
+/// A point goes before `keepFor` only if it is thinned out: after two days, and if one of nearly the same time stays.
+fn check_thinning(
+    location: &Location,
+    history: &History,
+    site: &SimulatedSite,
+    reached: &mut Reached,
+) {
+    let policy = location.policy;
+    let left = history.of_site(&site.model.identity.site);
+    for (point, written_ms) in &site.written {
+        let age_ms = location.now() - written_ms;
+        if age_ms >= policy.keep_ms || left.iter().any(|it| it.id == point.id) {
+            continue;
+        }
+        let near_ms = if age_ms < 7 * DAY { 6 * HOUR } else { DAY };
+        let is_near = |other: &Point| {
+            let apart_ms = other.written.running_ms.abs_diff(point.written.running_ms);
+            apart_ms < near_ms && (other.is_complete() || !point.is_complete())
+        };
+        // The point that stands for it may have expired, if it was the earlier one.
+        let may_have_expired = age_ms + near_ms >= policy.keep_ms;
+        let has_stand_in = may_have_expired || left.iter().any(is_near);
+        match policy.is_thinned && age_ms >= 2 * DAY && has_stand_in {
+            true => reached.push("a point is thinned out"),
+            false => location.violated(format!("{} is deleted too early", point.id)),
+        }
+    }
+}
+
 /// The last complete point of a claim stays while the claim exists at a running site, and for `keepFor` after its deletion.
 fn check_last_points(location: &Location, site: &SimulatedSite, reached: &mut Reached) {
+    let keep_ms = location.policy.keep_ms;
     for (uid, point) in &site.last_complete {
         let is_needed = match site.model.deleted.get(uid) {
-            Some(deleted_ms) => location.now() <= deleted_ms + KEEP_MS,
+            Some(deleted_ms) => location.now() <= deleted_ms + keep_ms,
             // A site that returns may find that its successor has pruned its history.
-            None => site.is_running() && location.now() <= true_time(location, point) + KEEP_MS,
+            None => site.is_running() && location.now() <= true_time(location, point) + keep_ms,
         };
         if !is_needed {
             continue;
@@ -95,7 +155,8 @@ fn check_age(
         return;
     };
     // A site cannot know how another's clock was set.
-    let is_inherited = shown.files().any(|(_, writer)| *writer != identity.site);
+    let is_inherited =
+        shown.site.id != identity.site || shown.data().any(|(_, it)| it.site != identity.site);
     let restored = choice::of_site(history, |point| point.cluster_id == identity.cluster_id);
     let Choice::One(restored) = restored else {
         return;
@@ -104,9 +165,7 @@ fn check_age(
     if is_succeeded || (is_inherited && has_wrong_clock) {
         return;
     }
-    let of_data = restored
-        .data()
-        .filter_map(|(_, it)| location.time_in(&it.archive));
+    let of_data = restored.data().filter_map(|(_, it)| time_of(it));
     let oldest_ms = of_data.fold(true_time(location, restored), u64::min);
     let (shown_ms, true_ms) = (now.wall.since(time), location.now() - oldest_ms);
     if shown_ms < true_ms {
@@ -133,19 +192,16 @@ fn check_choice(location: &Location, history: &History, model: &Model, reached: 
         );
         let uids = BTreeSet::from_iter(own.iter().map(|(claim, _)| &claim.uid));
         let written = own.iter().filter(|(_, data)| data.site == identity.site);
-        let newest_ms = written
-            .filter_map(|(_, it)| location.time_in(&it.archive))
-            .max();
+        let newest_ms = written.filter_map(|(_, it)| time_of(it)).max();
         match choice::of_claim(history, identity, name, model.clock.now().wall, |_| true) {
             Choice::Ask(_) => reached.push("a restore of a claim asks"),
             Choice::One(stored) => {
                 let is_newest = newest_ms.is_none_or(|newest_ms| {
-                    stored.data.site == identity.site
-                        && location.time_in(&stored.data.archive) == Some(newest_ms)
+                    stored.data.site == identity.site && time_of(stored.data) == Some(newest_ms)
                 });
                 if uids.len() > 1 || !is_newest || stored.point.cluster_id != identity.cluster_id {
-                    let (site, archive) = (&identity.site, &stored.data.archive);
-                    location.violated(format!("site {site} restores {archive} to {name}"));
+                    let (site, copy) = (&identity.site, &stored.data.id);
+                    location.violated(format!("site {site} restores {copy} to {name}"));
                 }
             }
             Choice::None | Choice::Locked(_) if own.is_empty() => {}
@@ -161,12 +217,16 @@ pub fn check_convergence(location: &Location, sites: &[SimulatedSite]) {
     let history = history(location);
     let files = history.points().iter().flat_map(Point::files);
     let used = BTreeSet::from_iter(files.map(|(file, _)| file.clone()));
+    let packs = used_packs(&history);
+    let policy = location.policy;
+    // A point's time runs from the next one that is left.
+    let gap_ms = if policy.is_thinned { DAY } else { CALM_STEP_MS };
     let writes = |site: &&SimulatedSite| site.is_running() && !site.model.identity.is_rehearsal;
     for model in sites.iter().filter(writes).map(|site| &site.model) {
         let site = &model.identity.site;
         let points = history.of_site(site);
         let age_ms = |point: &Point| location.now() - true_time(location, point);
-        let is_good = |point: &Point| point.is_complete() && age_ms(point) <= DATA_EVERY_MS;
+        let is_good = |point: &Point| point.is_complete() && age_ms(point) <= CALM_STEP_MS;
         if !points.last().is_some_and(is_good)
             || model.report.borrow().failures != Default::default()
         {
@@ -174,16 +234,25 @@ pub fn check_convergence(location: &Location, sites: &[SimulatedSite]) {
         }
         if points
             .iter()
-            .any(|it| age_ms(it) > KEEP_MS + 2 * DATA_EVERY_MS)
+            .any(|it| age_ms(it) > policy.keep_ms + gap_ms + CALM_STEP_MS)
         {
             location.violated(format!("site {site} keeps a point for too long"));
         }
-        let folder = SiteFolder::of(&model.identity).0;
-        let is_left = |name: &&String| {
-            name.starts_with(&folder) && name.ends_with(".age") && !used.contains(*name)
-        };
-        if let Some(name) = location.names().iter().find(is_left) {
-            location.violated(format!("{name} is left behind"));
+        let old = points.iter().filter(|it| age_ms(it) > 8 * DAY);
+        let days = Vec::from_iter(old.map(|it| it.written.running_ms / DAY));
+        if days.array_windows().any(|[day, next]| day == next) {
+            location.violated(format!("site {site} has not thinned out its oldest points"));
+        }
+        let folder = SiteFolder::of(&model.identity);
+        for file in location.below(&folder.0) {
+            let path = folder.path(&file.name);
+            let is_left = match file.name.starts_with(PACKS) {
+                true => !packs.keys().any(|pack| path.starts_with(pack)),
+                false => path.ends_with(".age") && !used.contains(&path),
+            };
+            if is_left {
+                location.violated(format!("{path} is left behind"));
+            }
         }
     }
 }

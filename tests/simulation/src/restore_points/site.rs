@@ -1,32 +1,35 @@
 //! One site: the real code that takes its restore points, and a model of its cluster, its clock and its store.
 
-use super::location::{Access, Location};
-use super::{CLAIMS, DATA_EVERY_MS, HOUR, KEEP_MS};
+use super::location::{Access, Life, Location};
+use super::{CLAIMS, HOUR, Policy};
 use crate::random::Random;
 use quorate_planner::backups::{Coverage, Group};
 use quorate_planner::history::schedule::{Facts, HeldSnapshot};
-use quorate_planner::history::{Consistency, Data, Identity, Point, Snapshot};
+use quorate_planner::history::{Consistency, Content, Data, Identity, Point, Snapshot};
 use quorate_planner::model::{
     Claim, ClaimPhase, ClaimUid, Reading, SteadyClock, Time, VolumeSource,
 };
+use quorate_proto::packs::{PackId, PackIds};
 use quorate_proto::v1::{Code, Problem};
 use quorate_setup::backup::heartbeat::Pulse;
 use quorate_setup::backup::layout::SiteFolder;
-use quorate_setup::backup::site::{Cluster, Outcome, Site};
+use quorate_setup::backup::shelf::Shelf;
+use quorate_setup::backup::site::{Cluster, Outcome, Request, Site};
 use quorate_setup::backup::upload::Upload;
 use quorate_state::backups::{Failures, SiteReport};
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 use ulid::Ulid;
 
 const SNAPSHOT_EVERY_MS: u64 = 6 * HOUR;
 const SNAPSHOTS_KEPT: usize = 3;
-/// Archives are padded, so that they matter to a location that fills.
+/// Archives and packs are padded, so that they matter to a location that fills.
 const ARCHIVE_BYTES: usize = 1_000;
 
 pub struct Model {
     pub identity: Identity,
+    policy: Policy,
     pub claims: Vec<Claim>,
     /// The true time at which each claim was deleted.
     pub deleted: BTreeMap<ClaimUid, u64>,
@@ -41,8 +44,7 @@ pub struct Model {
     true_ms: u64,
     /// The members' snapshots with their true times, oldest first.
     snapshots: RefCell<Vec<(HeldSnapshot, u64)>>,
-    /// The number of changes at the location after which the coordinator is dead.
-    life: Cell<Option<u64>>,
+    life: Life,
     pub report: RefCell<SiteReport>,
     stored: RefCell<Failures>,
     random: RefCell<Random>,
@@ -52,6 +54,7 @@ impl Model {
     pub fn new(identity: Identity, location: &Location, seed: u64, origin: Option<&Point>) -> Self {
         let mut model = Model {
             identity,
+            policy: location.policy,
             claims: Vec::new(),
             deleted: BTreeMap::new(),
             revision: 0,
@@ -62,7 +65,7 @@ impl Model {
             has_jumped: false,
             true_ms: location.now(),
             snapshots: RefCell::default(),
-            life: Cell::default(),
+            life: Life::default(),
             report: RefCell::default(),
             stored: RefCell::default(),
             random: RefCell::new(Random::new(seed)),
@@ -120,6 +123,45 @@ impl Model {
         held
     }
 
+    /// Some of the offered packs, which include those of older copies and of interrupted backups, and some new ones.
+    fn send_packs(&self, shelf: &Shelf<'_>) -> Result<PackIds, Problem> {
+        let mut random = self.random.borrow_mut();
+        let mut packs = shelf.offer();
+        packs.retain(|_| random.chance(300));
+        for _ in 0..random.between(u64::from(packs.is_empty()), 2) {
+            let id = PackId(random.next());
+            let stored = shelf.store(id, &mut content(self.true_ms), b"index");
+            if stored
+                .as_ref()
+                .is_err_and(|it| it.code == Code::BackupLocationFull)
+            {
+                shelf.keep_only(PackIds::default());
+            }
+            stored?;
+            packs.push(id);
+        }
+        Ok(PackIds::from_iter(packs))
+    }
+
+    /// A copy that fails leaves its packs behind.
+    fn back_up(&self, claim: &Claim, id: &str, upload: &Upload<'_>) -> Result<Data, Problem> {
+        let shelf = upload.shelf(&claim.uid);
+        let packs = self.send_packs(&shelf)?;
+        if self.failing == Some(&claim.name) {
+            return Err(Problem::new(
+                Code::VolumeInconsistent,
+                "the pause is too short",
+            ));
+        }
+        Ok(Data {
+            id: id.to_owned(),
+            content: Content::Tree(shelf.finish(&self.true_ms.to_be_bytes(), packs)?),
+            taken: self.clock.now(),
+            consistency: Consistency::Paused,
+            ..Data::default()
+        })
+    }
+
     fn known_facts(&self) -> Facts {
         let group = |claim: &Claim| Group {
             node: Default::default(),
@@ -131,9 +173,10 @@ impl Model {
         };
         let snapshots = self.snapshots.borrow();
         Facts {
-            keep_ms: KEEP_MS,
+            keep_ms: self.policy.keep_ms,
+            is_thinned: self.policy.is_thinned,
             recipients: "0".to_owned(),
-            data_every_ms: Some(DATA_EVERY_MS),
+            data_every_ms: Some(self.policy.data_every_ms),
             snapshot_every_ms: Some(SNAPSHOT_EVERY_MS),
             is_ready: true,
             revision: self.revision,
@@ -159,6 +202,11 @@ fn content(true_ms: u64) -> impl FnMut(&mut dyn Write) -> io::Result<()> {
     move |to| write!(to, "{true_ms:ARCHIVE_BYTES$}")
 }
 
+/// The root of a copy here is the true time of its content.
+pub fn time_of(data: &Data) -> Option<u64> {
+    u64::from_str_radix(&data.tree()?.root, 16).ok()
+}
+
 impl Cluster for Model {
     fn now(&self) -> Reading {
         self.clock.now()
@@ -168,23 +216,11 @@ impl Cluster for Model {
         Ok(self.known_facts())
     }
 
-    fn copy(&self, group: &Group, upload: &Upload<'_>) -> Result<Vec<Data>, Problem> {
+    fn copy(&self, groups: &[&Group], upload: &Upload<'_>) -> Vec<Result<Vec<Data>, Problem>> {
         let id = self.new_id();
-        let copy = |claim: &Claim| {
-            if self.failing == Some(&claim.name) {
-                return Err(Problem::new(
-                    Code::VolumeInconsistent,
-                    "the pause is too short",
-                ));
-            }
-            Ok(Data {
-                id: id.clone(),
-                archive: upload.volume(&id, &claim.uid, &mut content(self.true_ms))?,
-                consistency: Consistency::Paused,
-                ..Data::default()
-            })
-        };
-        group.claims.iter().map(copy).collect()
+        let back_up = |claim: &Claim| self.back_up(claim, &id, upload);
+        let of_group = |group: &&Group| Result::from_iter(group.claims.iter().map(back_up));
+        groups.iter().map(of_group).collect()
     }
 
     fn take_snapshot(&self) -> Result<HeldSnapshot, Problem> {
@@ -209,7 +245,7 @@ impl Cluster for Model {
     }
 
     fn store(&self, failures: &Failures) {
-        if self.life.get() != Some(0) {
+        if !self.life.is_over() {
             self.stored.replace(failures.clone());
         }
     }
@@ -221,6 +257,8 @@ pub struct SimulatedSite {
     process: Option<(Site, Pulse)>,
     /// The newest complete point that has each claim.
     pub last_complete: BTreeMap<ClaimUid, Point>,
+    /// Every point that it has written, with the true time of that.
+    pub written: Vec<(Point, u64)>,
 }
 
 impl SimulatedSite {
@@ -229,6 +267,7 @@ impl SimulatedSite {
             model,
             process: None,
             last_complete: BTreeMap::new(),
+            written: Vec::new(),
         };
         site.start();
         site
@@ -275,7 +314,7 @@ impl SimulatedSite {
     }
 
     pub fn request(&mut self, location: &Location) {
-        self.attempt(location, Some(&[]));
+        self.attempt(location, Some(&Request::default()));
     }
 
     pub fn run(&mut self, location: &Location, ms: u64) {
@@ -298,12 +337,12 @@ impl SimulatedSite {
         if site.has_work(&model.known_facts(), model.now()) {
             self.attempt(location, None);
         }
-        if self.model.life.get() == Some(0) {
+        if self.model.life.is_over() {
             self.start();
         }
     }
 
-    fn attempt(&mut self, location: &Location, requested: Option<&[ClaimUid]>) {
+    fn attempt(&mut self, location: &Location, requested: Option<&Request>) {
         let model = &self.model;
         let Some((site, _)) = &mut self.process else {
             return;
@@ -314,5 +353,6 @@ impl SimulatedSite {
             let claims = point.claims.iter();
             (self.last_complete).extend(claims.map(|claim| (claim.uid.clone(), point.clone())));
         }
+        (self.written).extend(point.map(|point| (point, location.now())));
     }
 }
