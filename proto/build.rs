@@ -123,6 +123,12 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             "quorate.v1.ImportSnapshotRequest.part",
             "quorate.v1.ImportVolumeRequest",
             "quorate.v1.ImportVolumeRequest.part",
+            "quorate.v1.BackupPart",
+            "quorate.v1.BackupPart.part",
+            "quorate.v1.PackPiece",
+            "quorate.v1.BackupAnswer",
+            "quorate.v1.BackupAnswer.answer",
+            "quorate.v1.PackOffer",
             "quorate.v1.SnapshotPart",
             "quorate.v1.SnapshotPart.part",
         ])

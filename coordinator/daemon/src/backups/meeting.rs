@@ -99,12 +99,12 @@ mod tests {
         let mut next = || heard.try_recv().ok().and_then(|it| it.ok()?.answer);
         first.reach(Sent, &answers);
         second.reach(Sent, &others);
-        assert_eq!(next(), None);
+        assert!(next().is_none());
         drop(third);
-        assert_eq!(next(), Some(Answer::Passed(Sent.into())));
+        assert!(next() == Some(Answer::Passed(Sent.into())));
         first.reach(Frozen, &answers);
-        assert_eq!(next(), None);
+        assert!(next().is_none());
         second.reach(Alone, &others);
-        assert_eq!(next(), Some(Answer::Passed(Frozen.into())));
+        assert!(next() == Some(Answer::Passed(Frozen.into())));
     }
 }

@@ -235,7 +235,7 @@ impl NewSite {
             for_cluster_restore: true,
             ..ImportVolumeHeader::default()
         };
-        self.engine.import_volume(WHO, header, uid).await
+        self.engine.import_volume(WHO, header, uid).await.map(drop)
     }
 
     fn request(&self) -> PlanRequest {

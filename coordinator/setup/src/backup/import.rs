@@ -445,7 +445,7 @@ mod tests {
         out.send();
         for length in [ARTIFACT_CHUNK_BYTES, 1] {
             let part = receiver.try_recv().unwrap().part;
-            assert_eq!(part, Some(Part::Data(vec![1; length])));
+            assert!(part == Some(Part::Data(vec![1; length])));
         }
         drop(receiver);
         assert!(out.write_all(&data).is_err() && out.has_ended);

@@ -40,9 +40,9 @@ mod tests {
 
     #[test]
     fn the_emptiest_packs_go_until_the_waste_is_small() {
-        assert_eq!(chosen(&[16, 16, 16, 16, 1]), []);
+        assert_eq!(chosen(&[16, 16, 16, 16, 1]), [0_u64; 0]);
         assert_eq!(chosen(&[16, 16, 16, 5, 1, 2]), [4, 5]);
-        assert_eq!(chosen(&[9, 9, 9]), []);
+        assert_eq!(chosen(&[9, 9, 9]), [0_u64; 0]);
         assert_eq!(chosen(&[1]), [0]);
     }
 }

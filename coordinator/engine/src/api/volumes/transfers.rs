@@ -5,7 +5,7 @@ use crate::execute::orders::{self, volumes};
 use crate::execute::query;
 use quorate_planner::backups::Group;
 use quorate_planner::model::{
-    Claim, ClaimUid, DesiredVolumes, DirectoryState, StepKind, VOLUME_SECONDS,
+    Claim, ClaimUid, DesiredVolumes, DirectoryChange, DirectoryState, StepKind, VOLUME_SECONDS,
 };
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{
@@ -40,6 +40,13 @@ impl Engine {
     ) -> Result<(), Problem> {
         let transfer = transfer.to_owned();
         self.order_without_cluster(node, Action::SendVolume(SendVolume { path, transfer }))
+            .await
+            .map(drop)
+    }
+
+    pub async fn delete_directories(&self, node: &str, paths: Vec<String>) -> Result<(), Problem> {
+        let changes = Vec::from_iter(paths.into_iter().map(DirectoryChange::Delete));
+        self.order_without_cluster(node, volumes::change_directories(&changes))
             .await
             .map(drop)
     }

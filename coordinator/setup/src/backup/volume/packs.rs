@@ -51,12 +51,14 @@ impl<'a> Decrypted<'a> {
             },
             ahead,
         };
-        let mut reader = self.vault.decryptor(file).map_err(|error| match error {
-            DecryptError::Io(error) if is_of_location(&error) => error,
-            _ => {
-                lock(&self.lost).insert(pack);
-                ErrorKind::InvalidData.into()
+        let mut reader = self.vault.decryptor(file).map_err(|error| {
+            if let DecryptError::Io(error) = error
+                && is_of_location(&error)
+            {
+                return error;
             }
+            lock(&self.lost).insert(pack);
+            ErrorKind::InvalidData.into()
         })?;
         // A seek to the very start of a segment would read the file's end too.
         reader.seek(SeekFrom::Start(range.start + 1))?;

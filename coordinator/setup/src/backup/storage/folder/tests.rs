@@ -114,6 +114,7 @@ fn a_call_that_hangs_fails_and_the_next_does_not_wait_again() {
     nix::unistd::mkfifo(&pipe, nix::sys::stat::Mode::S_IRWXU).unwrap();
     let _writer = File::options().read(true).write(true).open(&pipe).unwrap();
     let folder = Folder {
+        tidied: Default::default(),
         root: root.path().to_owned(),
         patience: Duration::from_secs(2),
     };
