@@ -8,10 +8,10 @@ use crate::files::PRIVATE_FOLDER;
 use crate::output::show;
 use crate::progress;
 use crate::render::backup_files::{self, Claims, lost_files};
-use crate::render::volumes::partly_consistent;
 use crate::streams::Streams;
 use nix::unistd::geteuid;
 use quorate_planner::history::age::Observer;
+use quorate_planner::history::caveats;
 use quorate_planner::history::choice::Stored;
 use quorate_planner::history::{Data, History, Point, PointClaim};
 use quorate_proto::v1::{Code, Problem};
@@ -84,7 +84,7 @@ pub async fn extract(streams: &Streams, args: ExtractArgs) -> Outcome<Exit> {
     let (opened, point) = open(streams, &args.point).await?;
     let stored = find(&opened.history, &point, &args.claim)?;
     streams.note(describe(stored));
-    if let Some(warning) = partly_consistent(stored) {
+    for warning in caveats::of_copy(stored) {
         streams.warn(&warning);
     }
 
