@@ -94,7 +94,7 @@ mod tests {
     fn a_stage_is_passed_when_all_that_are_left_have_reached_it() {
         let meeting = Meeting::of(3);
         let [first, second, third] = [0, 1, 2].map(|number| meeting.seat(number));
-        let (answers, mut heard) = tokio::sync::mpsc::channel(8);
+        let (answers, mut heard): (Answers, _) = tokio::sync::mpsc::channel(8);
         let (others, _unheard) = tokio::sync::mpsc::channel(8);
         let mut next = || heard.try_recv().ok().and_then(|it| it.ok()?.answer);
         first.reach(Sent, &answers);

@@ -103,6 +103,7 @@ pub async fn now(session: Session) -> Result<Redirect, PageError> {
     let cluster = session.application().await?.name;
     let mut api = session.api();
     let request = BackUpVolumesRequest {
+        check: false,
         cluster,
         claims: Vec::new(),
     };
