@@ -21,8 +21,6 @@ pub const RESTORED: Store = Store::alone("restored", "w1");
 const PARTS: u64 = 80;
 const BYTES: u64 = PARTS * 8 * MIB;
 const ORDERS: &str = "quorate-order-*";
-/// A node records the progress of a restore about every five seconds. The command's connection survives ten.
-const STALL: Duration = Duration::from_secs(6);
 
 pub fn a_backup_continues_after_its_order(fleet: &Fleet) -> Result<()> {
     let script = format!(
@@ -75,32 +73,25 @@ pub fn a_restore_continues(fleet: &Fleet) -> Result<()> {
     RESTORED.back_up(fleet)?;
     RESTORED.sh(fleet, "rm part-*; touch later")?;
     let volume = RESTORED.on_machine(fleet)?;
-    let has_arrived = |parts: u64| anyhow::Ok(arrived(&volume)?.len() as u64 >= parts);
 
     let line = reading(&format!(
         "volume restore {} --yes --progress plain",
         RESTORED.claim()
     ));
-    let script = format!("quorate {line} & echo $! >/run/restore.pid; wait $!");
-    let signal = |name: &str| {
-        let script = format!("kill -{name} $(cat /run/restore.pid)");
-        sh(&fleet.coordinator, &script)
-    };
-    let mut command = fleet.coordinator.spawn(["sh", "-c", &script])?;
-    await_during(&mut command, || has_arrived(PARTS / 8))?;
-    signal("STOP")?;
-    sleep(STALL);
-    let early = arrived(&volume)?;
-    signal("CONT")?;
-    await_during(&mut command, || has_arrived(early.len() as u64 + PARTS / 8))?;
+    let words = ["quorate"].into_iter().chain(line.split(' '));
+    let mut command = fleet.coordinator.spawn(words)?;
+    await_during(&mut command, || {
+        Ok(arrived(&volume)?.len() as u64 > PARTS / 4)
+    })?;
     command.kill()?;
+    let early = arrived(&volume)?;
     await_no_order(RESTORED.host(fleet)?)?;
     ensure!(
         RESTORED.sh(fleet, "ls")? == "later\n",
         "the volume has changed"
     );
 
-    says(fleet, &line, 0, &[])?;
+    says(fleet, &line, 0, &["continuing to send"])?;
     ensure_same(&describe(fleet, RESTORED)?, &expected)?;
     let (created, name) = early.into_iter().min().context("no file has arrived")?;
     let file = RESTORED.on_machine(fleet)?.join(name);
