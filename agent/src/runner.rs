@@ -207,13 +207,20 @@ impl Runner {
         let runner = self.weak_self.clone();
         let permits = self.short_permits.clone();
         self.tasks.spawn(async move {
-            let Ok(_permit) = permits.acquire_owned().await else {
-                return;
+            let _permit = match runner.upgrade().is_some_and(|it| it.has_peers(&id)) {
+                true => None,
+                false => permits.acquire_owned().await.ok(),
             };
             if let Some(runner) = runner.upgrade() {
                 queue::run_unqueued(&runner, &id).await;
             }
         });
+    }
+
+    fn has_peers(&self, id: &str) -> bool {
+        let entry = self.records().journal.get(id).ok().flatten();
+        let action = entry.and_then(|entry| entry.order.action);
+        action.is_some_and(|action| action.properties().has_peers)
     }
 
     fn refuse(&self, id: String, kind: &str, problem: Problem) {

@@ -16,6 +16,8 @@ pub struct Properties {
     pub queued: bool,
     /// It waits until no other exclusive order runs, but not for queued ones.
     pub exclusive: bool,
+    /// It waits for other orders, which may be on the same node, so no limit of the node may hold it back. The coordinator limits these.
+    pub has_peers: bool,
     /// It is refused in a standalone etcd cluster.
     pub needs_kubernetes: bool,
     /// It changes nothing on the node or in the cluster, apart from completion markers.
@@ -34,6 +36,7 @@ const CALL: Properties = Properties {
     in_unit: false,
     queued: false,
     exclusive: false,
+    has_peers: false,
     needs_kubernetes: false,
     read_only: false,
     cancellable: false,
@@ -138,7 +141,7 @@ impl Action {
             Action::ChangeDirectories(_) => Properties { kind: "change-directories", queued: false, ..UNIT },
             Action::ChangeClaims(_) => Properties { kind: "change-claims", needs_kubernetes: true, writes_objects: true, cancellable: true, queued: false, ..UNIT },
             Action::CopyVolumes(_) => Properties { kind: "copy-volumes", needs_kubernetes: true, cancellable: true, queued: false, ..UNIT },
-            Action::SendBackup(_) => Properties { kind: "send-backup", needs_kubernetes: true, cancellable: true, queued: false, ..UNIT },
+            Action::SendBackup(_) => Properties { kind: "send-backup", has_peers: true, needs_kubernetes: true, cancellable: true, queued: false, ..UNIT },
             Action::SendVolume(_) => Properties { kind: "send-volume", read_only: true, cancellable: true, queued: false, ..UNIT },
             Action::ReceiveVolume(_) => Properties { kind: "receive-volume", cancellable: true, queued: false, ..UNIT },
             Action::RecoverMember(_) => Properties { kind: "recover-member", ..UNIT },

@@ -16,6 +16,8 @@ use crate::volumes::pods::{self, User};
 use crate::volumes::tree::Folder;
 use quorate_proto::v1::{ChangeDirectories, Claim, Code, Problem, VolumeSource};
 use std::path::{Path, PathBuf};
+use std::sync::mpsc::RecvTimeoutError;
+use std::time::Duration;
 use tokio::runtime::Handle;
 
 pub async fn change_directories(context: &Context, order: &ChangeDirectories) -> Done {
@@ -66,6 +68,28 @@ fn on_thread<T: Send + 'static>(
             Err(error) => std::panic::resume_unwind(error.into_panic()),
         }
     }
+}
+
+/// Repeats a chore on another thread while the work runs, until it fails.
+fn beside<T>(
+    every: Duration,
+    chore: impl Fn() -> failure::Result<()> + Send,
+    work: impl FnOnce() -> T,
+) -> failure::Result<T> {
+    let (running, ended) = std::sync::mpsc::channel::<()>();
+    std::thread::scope(|scope| {
+        let repeating = scope.spawn(move || {
+            while ended.recv_timeout(every) == Err(RecvTimeoutError::Timeout) {
+                chore()?;
+            }
+            failure::Result::Ok(())
+        });
+        let done = work();
+        drop(running);
+        let repeated = repeating.join();
+        repeated.unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
+        Ok(done)
+    })
 }
 
 /// The place of a volume that quorate may not have made.

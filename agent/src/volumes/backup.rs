@@ -6,6 +6,7 @@ use super::room::Room;
 use super::tree::Folder;
 use crate::host::files;
 use crate::paths::Paths;
+use quorate_proto::v1::Code;
 use quorate_volume::backup::Backup;
 use quorate_volume::writers::Writers;
 use std::time::{Duration, Instant};
@@ -42,6 +43,15 @@ impl Replica for Backup<'_> {
 
     fn pass(&mut self, writers: &Writers, limit: &Limit) -> Result<()> {
         Backup::pass(self, writers, limit)
+    }
+
+    fn local_pass(&mut self, writers: &Writers, limit: &Limit) -> Result<()> {
+        match self.capture(writers, limit) {
+            Err(Failure::Problem(problem)) if problem.code == Code::VolumeNoRoom => {
+                Backup::pass(self, writers, limit)
+            }
+            captured => captured.map(drop),
+        }
     }
 
     fn settle(&mut self, limit: &Limit) -> Result<()> {

@@ -24,7 +24,7 @@ const USABLE: f64 = 0.9;
 /// How long the peers may take to read their volumes once.
 const SENT_WAIT: Duration = Duration::from_secs(6 * 3600);
 /// How long they may take to run their commands, and then to catch up.
-const READY_WAIT: Duration = Duration::from_secs(30 * 60);
+const READY_WAIT: Duration = Duration::from_secs(10 * 60);
 /// The same while a command's effect, such as a lock, has yet to be undone.
 const HELD_WAIT: Duration = Duration::from_secs(30);
 /// How long pods stay paused only for those of the peers.
@@ -47,6 +47,8 @@ pub trait Pods {
     fn mapped(&self) -> Result<HashSet<u64>>;
     /// Runs their commands for before a copy.
     fn prepare(&mut self, limit: &Limit) -> Result<Preparation>;
+    /// Fails if a pod has started since `prepare`.
+    fn check_same(&self) -> Result<()>;
     /// Whether a command for after the copy has yet to run.
     fn are_held(&self) -> bool;
     /// Returns when they have stopped. They resume after `at_most` whatever happens.
@@ -63,6 +65,10 @@ pub trait Replica {
     fn source(&self) -> &Folder;
     /// It equals the source afterwards if nothing has written that meanwhile.
     fn pass(&mut self, writers: &Writers, limit: &Limit) -> Result<()>;
+    /// A pass that does not wait for another machine, if it can help it.
+    fn local_pass(&mut self, writers: &Writers, limit: &Limit) -> Result<()> {
+        self.pass(writers, limit)
+    }
     /// Does what would otherwise delay the last pass.
     fn settle(&mut self, limit: &Limit) -> Result<()>;
     /// A pass that is as short as it can be. Returns whether the source has rested meanwhile.
@@ -96,7 +102,7 @@ impl<R: Replica> Copy<'_, R> {
         if took > FAST_ENOUGH {
             self.catch_up(took)?;
         }
-        self.meet(BackupStage::Sent, SENT_WAIT)?;
+        self.meet_and_catch_up(BackupStage::Sent, SENT_WAIT)?;
         let prepared = self.pods.prepare(self.limit);
         let copied = prepared.and_then(|preparation| self.complete(preparation));
         let finished = self.pods.finish(self.limit);
@@ -120,12 +126,16 @@ impl<R: Replica> Copy<'_, R> {
         } = preparation
         else {
             self.meet(BackupStage::Ready, wait)?;
+            self.pods.check_same()?;
             self.meet(BackupStage::Frozen, wait)?;
             self.last_pass(self.limit)?;
             return Ok(copied(Consistency::Idle, Duration::ZERO));
         };
         let allowed = self.max_pause.min(tolerance);
         let took = self.catch_up(Duration::MAX)?;
+        let took = self
+            .meet_and_catch_up(BackupStage::CaughtUp, wait)?
+            .unwrap_or(took);
         (self.set_priority)(Priority::Urgent);
         let tried = self.try_pause(took, allowed, wait);
         (self.set_priority)(Priority::Background);
@@ -183,6 +193,7 @@ impl<R: Replica> Copy<'_, R> {
             pause.expected = self.rehearse(allowed)?;
         }
         if pause.expected <= usable {
+            self.pods.check_same()?;
             self.meet(BackupStage::Ready, wait)?;
             let began = Instant::now();
             pause.is_exact = self.paused_pass(allowed)?;
@@ -240,6 +251,19 @@ impl<R: Replica> Copy<'_, R> {
         }
     }
 
+    /// Returns how long the last pass took, if the wait has made one necessary.
+    fn meet_and_catch_up(
+        &mut self,
+        stage: BackupStage,
+        wait: Duration,
+    ) -> Result<Option<Duration>> {
+        let began = Instant::now();
+        self.meet(stage, wait)?;
+        (began.elapsed() > FAST_ENOUGH)
+            .then(|| self.catch_up(Duration::MAX))
+            .transpose()
+    }
+
     fn leave(&mut self) -> Result<()> {
         (self.peers.take()).map_or(Ok(()), |it| it.reach(BackupStage::Alone))
     }
@@ -266,7 +290,12 @@ impl<R: Replica> Copy<'_, R> {
     fn pass(&mut self) -> Result<Duration> {
         let began = Instant::now();
         let writers = self.writers()?;
-        (self.replicas.iter_mut()).try_for_each(|it| it.pass(&writers, self.limit))?;
+        for replica in self.replicas.iter_mut() {
+            match self.pods.are_held() {
+                true => replica.local_pass(&writers, self.limit)?,
+                false => replica.pass(&writers, self.limit)?,
+            }
+        }
         Ok(began.elapsed())
     }
 

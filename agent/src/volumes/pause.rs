@@ -131,6 +131,17 @@ impl Pods for Pause<'_> {
         )
     }
 
+    fn check_same(&self) -> Result<()> {
+        let is_known = |now: &User| self.users.iter().any(|it| it.uid == now.uid);
+        let mut present = (self.find)()?.into_iter();
+        let Some(new) = present.find(|it| it.writes && !is_known(it)) else {
+            return Ok(());
+        };
+        let what = "a pod has started while its volume was copied";
+        let problem = Problem::new(Code::VolumeInconsistent, what).at(format!("pod {}", new.name));
+        Err(problem.next("try again").into())
+    }
+
     fn are_held(&self) -> bool {
         !self.duty.owed.is_empty()
     }

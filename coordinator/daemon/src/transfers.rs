@@ -28,14 +28,22 @@ pub struct Transfers {
     waiting: Arc<Mutex<BTreeMap<String, Waiting>>>,
 }
 
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Direction {
+    #[default]
+    FromNode,
+    ToNode,
+    /// A backup bounds its own memory, so it does not count among the transfers.
+    Backup,
+}
+
 #[derive(Default)]
 struct Waiting {
     node: String,
     /// The node's end of the channel, until it takes it.
     to: Option<Sender>,
     from: Option<Receiver>,
-    /// A backup bounds its own memory, so it does not count among the transfers.
-    is_backup: bool,
+    direction: Direction,
     call: Option<oneshot::Sender<BackupCall>>,
 }
 
@@ -65,23 +73,36 @@ impl Transfers {
         from: Option<Receiver>,
     ) -> Result<Transfer, Problem> {
         let mut waiting = lock(&self.waiting);
-        if waiting.values().filter(|it| !it.is_backup).count() >= MAX_TRANSFERS {
+        if waiting
+            .values()
+            .filter(|it| it.direction != Direction::Backup)
+            .count()
+            >= MAX_TRANSFERS
+        {
             return Err(Problem::new(
                 Code::ExhaustedTransfers,
                 format!("{MAX_TRANSFERS} transfers are already running"),
             )
             .next("try again when they are done"));
         }
-        let node = node.to_owned();
-        Ok(self.insert(
-            &mut waiting,
-            Waiting {
-                node,
-                to,
-                from,
-                ..Waiting::default()
+        let new = Waiting {
+            node: node.to_owned(),
+            direction: if from.is_some() {
+                Direction::ToNode
+            } else {
+                Direction::FromNode
             },
-        ))
+            to,
+            from,
+            call: None,
+        };
+        Ok(self.insert(&mut waiting, new))
+    }
+
+    pub fn is_importing(&self) -> bool {
+        lock(&self.waiting)
+            .values()
+            .any(|it| it.direction == Direction::ToNode)
     }
 
     fn insert(&self, all: &mut BTreeMap<String, Waiting>, new: Waiting) -> Transfer {
@@ -97,7 +118,7 @@ impl Transfers {
         let (sender, call) = oneshot::channel();
         let waiting = Waiting {
             node: node.to_owned(),
-            is_backup: true,
+            direction: Direction::Backup,
             call: Some(sender),
             ..Waiting::default()
         };

@@ -17,6 +17,8 @@ pub struct Mount {
 
 /// Each of the groups of an instant has a process on its node, and a thread in the coordinator.
 const MAX_GROUPS_AT_ONCE: usize = 64;
+/// Each also has one of its agent's connections.
+const MAX_GROUPS_OF_A_NODE: usize = 16;
 
 /// Claims that share pods, so that only copies of one instant fit together.
 #[derive(Clone, Debug, PartialEq)]
@@ -41,21 +43,29 @@ pub struct Instant<'a> {
     pub is_overflow: bool,
 }
 
-pub fn instants(groups: &[Group], is_one_application: bool) -> Vec<Instant<'_>> {
-    let mut applications = BTreeMap::<_, Vec<_>>::new();
-    for group in groups {
-        applications
-            .entry(group.application(is_one_application))
-            .or_default()
-            .push(group);
+impl Instant<'_> {
+    fn has_room_for(&self, group: &Group) -> bool {
+        let on_its_node = self.groups.iter().filter(|it| it.node == group.node);
+        self.groups.len() < MAX_GROUPS_AT_ONCE && on_its_node.count() < MAX_GROUPS_OF_A_NODE
     }
-    let parts = applications
-        .values()
-        .flat_map(|it| it.chunks(MAX_GROUPS_AT_ONCE).enumerate());
-    Vec::from_iter(parts.map(|(number, groups)| Instant {
-        groups: groups.to_vec(),
-        is_overflow: number > 0,
-    }))
+}
+
+pub fn instants(groups: &[Group], is_one_application: bool) -> Vec<Instant<'_>> {
+    let mut applications = BTreeMap::<_, Vec<Instant>>::new();
+    for group in groups {
+        let own = applications
+            .entry(group.application(is_one_application))
+            .or_default();
+        let is_overflow = !own.is_empty();
+        match own.iter_mut().find(|it| it.has_room_for(group)) {
+            Some(instant) => instant.groups.push(group),
+            None => own.push(Instant {
+                groups: vec![group],
+                is_overflow,
+            }),
+        }
+    }
+    applications.into_values().flatten().collect()
 }
 
 /// The wanted groups, with the rest of their applications.
@@ -159,4 +169,38 @@ pub fn groups(cx: Inputs<'_>, mounts: &[Mount]) -> Vec<Group> {
         groups.push((pods, Group { node, claims }));
     }
     groups.into_iter().map(|(_, group)| group).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn group(namespace: &str, node: &str) -> Group {
+        let claim = Claim {
+            name: format!("{namespace}/data"),
+            ..Claim::default()
+        };
+        Group {
+            node: NodeName(node.to_owned()),
+            claims: vec![claim],
+        }
+    }
+
+    fn sizes(groups: &[Group], is_one_application: bool) -> Vec<(usize, bool)> {
+        let instants = instants(groups, is_one_application).into_iter();
+        instants
+            .map(|it| (it.groups.len(), it.is_overflow))
+            .collect()
+    }
+
+    #[test]
+    fn an_application_has_one_instant_while_its_nodes_have_room() {
+        let groups = [group("a", "n1"), group("b", "n1"), group("a", "n2")];
+        assert_eq!(sizes(&groups, false), [(2, false), (1, false)]);
+        assert_eq!(sizes(&groups, true), [(3, false)]);
+        let on_n2 = |group: &Group| group.node.0 == "n2";
+        assert_eq!(with_their_applications(&groups, false, on_n2).len(), 2);
+        let crowded = [vec![group("a", "n1"); 17], vec![group("a", "n2")]].concat();
+        assert_eq!(sizes(&crowded, false), [(17, false), (1, true)]);
+    }
 }

@@ -54,6 +54,8 @@ pub struct SiteReport {
     pub progress: Option<Progress>,
     /// The size of the cluster's files at the location.
     pub stored_bytes: u64,
+    /// The URL of a point's entry that cannot be read.
+    pub unreadable: Option<String>,
     /// What the last heartbeat has found wrong with the location.
     pub notice: Option<Problem>,
 }

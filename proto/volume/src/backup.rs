@@ -15,7 +15,7 @@ mod walk;
 mod waste;
 
 pub use index::Key;
-pub use spool::Scratch;
+pub use spool::{Scratch, Valve};
 pub use store::Site;
 
 use crate::failure::{Limit, Result};
@@ -33,6 +33,7 @@ use rayon::{ThreadPool, ThreadPoolBuilder};
 use spool::Spool;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
+use std::sync::Arc;
 use store::Store;
 use walk::{Pass, Pause};
 
@@ -115,6 +116,10 @@ impl<'a> Backup<'a> {
 
     pub fn source(&self) -> &Folder {
         &self.source
+    }
+
+    pub fn valve(&self) -> Arc<Valve> {
+        Arc::clone(&self.spool.valve)
     }
 
     /// Sends what has changed since the last pass.

@@ -2,13 +2,14 @@
 
 mod call;
 
-use super::{locate, on_thread, open_source, users};
+use super::{beside, locate, on_thread, open_source, users};
 use crate::context::{Context, Done, Outcome, malformed};
 use crate::host::priority::Priority;
 use crate::state::order_id::unit_of;
 use crate::volumes::backup::{scratch, tidy_caches};
 use crate::volumes::failure::{Limit, Result};
 use crate::volumes::pause::{Find, Pause};
+use crate::volumes::room::Room;
 use crate::volumes::{guard, instant};
 use call::Call;
 use quorate_proto::packs::PackId;
@@ -17,6 +18,8 @@ use quorate_proto::volumes::is_uid;
 use quorate_volume::backup::{Backup, Key, Scratch, Setup, threads};
 use std::time::Duration;
 use tokio::runtime::Handle;
+
+const ROOM_CHECK_EVERY: Duration = Duration::from_millis(500);
 
 pub async fn run(context: &Context, order: &SendBackup) -> Done {
     if !order.claims.iter().all(|claim| is_uid(&claim.uid)) {
@@ -73,7 +76,17 @@ fn back_up(
         };
         backups.push(Backup::open(setup, limit)?);
     }
-    let copied = copy(context, order, call, find, &mut backups, limit);
+    let disk = |backup: &Backup| Ok((Room::of(paths, backup.source())?, backup.valve()));
+    let disks = backups.iter().map(disk).collect::<Result<Vec<_>>>()?;
+    let relieve = || {
+        let mut full = disks.iter().filter(|(room, _)| room.require(0).is_err());
+        full.try_for_each(|(_, valve)| valve.open())
+    };
+    relieve()?;
+    let copied = beside(ROOM_CHECK_EVERY, relieve, || {
+        copy(context, order, call, find, &mut backups, limit)
+    })
+    .flatten();
     if copied.is_err() {
         for (volume, backup) in (0..).zip(backups) {
             // The first failure is the one that matters.

@@ -1,6 +1,6 @@
 //! Streams a volume to or from the coordinator. A thread packs or unpacks it, and exchanges chunks with the call.
 
-use super::{on_thread, open_source, source_path};
+use super::{beside, on_thread, open_source, source_path};
 use crate::context::{Context, Done, Outcome, malformed};
 use crate::link::dial;
 use crate::link::failure::LinkFailure;
@@ -19,7 +19,6 @@ use quorate_proto::v1::{
 };
 use std::io::{self, BufRead, BufWriter, Cursor, Read, Write};
 use std::sync::atomic::Ordering;
-use std::sync::mpsc::RecvTimeoutError;
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio_stream::{Stream, StreamExt};
@@ -188,9 +187,10 @@ fn unpack_and_publish(
         Some(skipped) => draft.checkpoint(skipped.max(target.done_bytes.load(Ordering::Acquire))),
         None => draft.sync(),
     };
-    let unpacked = beside(checkpoint, || {
+    // Only the first sync after a failed write reports that, so a draft whose checkpoint has failed is not kept.
+    let unpacked = beside(CHECKPOINT_EVERY, checkpoint, || {
         unpack(&mut decompressing(&mut input)?, &target)
-    });
+    })?;
     let is_cut_off = input.has_ended;
     // The call ends now, and not after the draft is removed.
     drop(input);
@@ -203,28 +203,6 @@ fn unpack_and_publish(
     draft.sync()?;
     limit.check()?;
     draft.publish()
-}
-
-/// Repeats the checkpoint on another thread while the work runs. Only the first sync after a failed write reports that.
-fn beside<T>(
-    checkpoint: impl Fn() -> failure::Result<()> + Send,
-    work: impl FnOnce() -> failure::Result<T>,
-) -> failure::Result<T> {
-    let (running, ended) = std::sync::mpsc::channel::<()>();
-    std::thread::scope(|scope| {
-        let repeating = scope.spawn(move || {
-            while ended.recv_timeout(CHECKPOINT_EVERY) == Err(RecvTimeoutError::Timeout) {
-                checkpoint()?;
-            }
-            failure::Result::Ok(())
-        });
-        let done = work();
-        drop(running);
-        repeating
-            .join()
-            .unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
-        done
-    })
 }
 
 pub(super) async fn unless_stalled<T>(step: impl Future<Output = T>) -> Result<T, Problem> {

@@ -40,6 +40,10 @@ impl Pods for Fake<'_> {
         })
     }
 
+    fn check_same(&self) -> Result<()> {
+        Ok(())
+    }
+
     fn are_held(&self) -> bool {
         false
     }
@@ -117,11 +121,14 @@ impl Peers for Late {
 
 #[test]
 fn a_copy_goes_on_alone_when_its_peers_are_late_and_says_so() {
-    use BackupStage::{Alone, Frozen, Prepared, Ready, Sent};
+    use BackupStage::{Alone, CaughtUp, Frozen, Prepared, Ready, Sent};
     for (missed, expected) in [
-        (None, &[Sent, Prepared, Ready, Frozen][..]),
+        (None, &[Sent, Prepared, CaughtUp, Ready, Frozen][..]),
         (Some(Prepared), &[Sent, Prepared, Alone]),
-        (Some(Frozen), &[Sent, Prepared, Ready, Frozen, Alone]),
+        (
+            Some(Frozen),
+            &[Sent, Prepared, CaughtUp, Ready, Frozen, Alone],
+        ),
     ] {
         let ((source, from), (_target, to), turn) = (temp_folder(), temp_folder(), Mutex::new(()));
         let (peers, mut pods) = (

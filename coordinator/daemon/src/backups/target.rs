@@ -77,6 +77,7 @@ impl Target {
         Ok(Facts {
             has_settled_application: is_settled(&engine.shared.store, self.cluster()),
             is_one_application: has_application(&engine.shared.store, self.cluster()),
+            is_importing: self.sources.transfers.is_importing(),
             coordinator: digest(&self.sources.auth.pin()),
             ..facts
         })

@@ -68,10 +68,25 @@ pub fn status(known: &Known, record: &ClusterRecord, claims: &[Claim]) -> Option
         let next = format!("quorate volume backup --cluster {}", record.name);
         Some(problem.at(&location).because(gap).next(next))
     };
+    let unreadable = || {
+        let problem = Problem::new(
+            Code::BackupDamaged,
+            "a restore point cannot be read, so no data is deleted",
+        )
+        .at(report.unreadable.as_ref()?)
+        .because("its file is damaged, or from a later release");
+        Some(problem.next(format!(
+            "delete that file, then: quorate volume backup --cluster {}",
+            record.name
+        )))
+    };
     let failure = (report.failures.point.clone())
         .or_else(|| report.failures.claims.values().next().cloned())
         .or_else(|| report.notice.clone());
-    let problem = failure.or_else(unfinished_restore).or_else(incomplete);
+    let problem = failure
+        .or_else(unfinished_restore)
+        .or_else(incomplete)
+        .or_else(unreadable);
     let progress = report.progress.clone().unwrap_or_default();
     Some(BackupStatus {
         newest: newest.map(|point| SnapshotInfo {

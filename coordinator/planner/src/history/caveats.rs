@@ -15,7 +15,7 @@ pub fn of_copy(Stored { claim, data, .. }: Stored<'_>) -> Vec<String> {
             "the backup of {name} is damaged, so some of its files may be lost"
         ));
     }
-    if data.is_apart {
+    if data.is_apart || claim.failure.is_some() {
         caveats.push(format!(
             "the data of {name} is of another instant than the other volumes of its application"
         ));

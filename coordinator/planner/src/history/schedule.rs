@@ -35,6 +35,8 @@ pub struct Facts {
     /// No operation holds the backup back, and etcd has a quorum.
     pub is_ready: bool,
     pub is_restoring: bool,
+    /// Data from a backup is on its way to a node.
+    pub is_importing: bool,
     pub revision: u64,
     /// A digest of the add-ons.
     pub addons: String,

@@ -5,6 +5,7 @@ use super::files::{Files, Json, entries, read_json, write_json};
 use super::layout::{self, ARTIFACTS, HEARTBEAT, PACKS, POINTS, SiteFolder, VOLUMES};
 use super::packs::Packs;
 use quorate_planner::history::{Content, Heartbeats, History, Point};
+use quorate_planner::model::{Reading, Time};
 use quorate_proto::packs::PackId;
 use quorate_proto::v1::Problem;
 use quorate_proto::volumes::is_uid;
@@ -33,8 +34,8 @@ pub struct Catalog {
     pub(super) packs: BTreeMap<String, Packs>,
     /// The size of each encrypted file apart from packs, by its path.
     sizes: BTreeMap<String, u64>,
-    /// The sites with an unreadable entry, which may need any of their files.
-    pub(super) unsure: BTreeSet<String>,
+    /// The site of each unreadable entry, which may need any of its files, by the entry's URL.
+    unsure: BTreeMap<String, String>,
 }
 
 impl Catalog {
@@ -62,7 +63,8 @@ impl Catalog {
         for site in &sites {
             let unreadable = self.unreadable.len();
             points.extend(self.read_site(files, cluster, site)?);
-            (self.unsure).extend((self.unreadable.len() > unreadable).then(|| site.clone()));
+            let own = self.unreadable[unreadable..].iter();
+            (self.unsure).extend(own.map(|url| (url.clone(), site.clone())));
         }
         self.list_contents(files, &format!("{cluster}/"), &["", VOLUMES, ARTIFACTS])?;
         for site in &sites {
@@ -122,6 +124,20 @@ impl Catalog {
         Arc::make_mut(&mut self.history)
             .edit(|points| points.iter_mut().for_each(|it| note_damage(it, packs)));
         Ok(())
+    }
+
+    /// The URL of an unreadable entry that keeps the site's files from being deleted. It does so for as long as a point is kept.
+    pub(super) fn doubt(&self, site: &str, keep_ms: u64, now: Reading) -> Option<&String> {
+        let is_recent = |url: &&String| {
+            let id = url
+                .rsplit('/')
+                .next()
+                .and_then(|it| it.strip_suffix(".json"));
+            let taken = id.and_then(layout::time_ms);
+            taken.is_none_or(|ms| now.wall.since(Time(ms)) <= keep_ms)
+        };
+        let own = self.unsure.iter().filter(|(_, of)| *of == site);
+        own.map(|(url, _)| url).find(is_recent)
     }
 
     /// The size of everything but the points' entries.

@@ -162,7 +162,7 @@ impl Site {
             return Ok(());
         };
         // A full location has room again afterwards.
-        self.prune(files, &facts, cluster.now(), Loose::KeepArtifacts);
+        self.prune(files, cluster, Loose::KeepArtifacts)?;
         for instant in instants(&due.groups, facts.is_one_application) {
             self.copy(
                 files,
@@ -175,12 +175,12 @@ impl Site {
         // A failed backup may have filled it again.
         if !outcome.problems.is_empty() {
             self.refresh(files)?;
-            self.prune(files, &facts, cluster.now(), Loose::KeepArtifacts);
+            self.prune(files, cluster, Loose::KeepArtifacts)?;
         }
         if due.needs_point || !outcome.copied.is_empty() {
             outcome.point = Some(self.write_point(files, cluster, &due)?);
             self.refresh(files)?;
-            self.prune(files, &facts, cluster.now(), Loose::Delete);
+            self.prune(files, cluster, Loose::Delete)?;
         }
         Ok(())
     }
@@ -356,11 +356,22 @@ impl Site {
         Ok(point)
     }
 
-    /// A bucket may forbid deletions on purpose, so that is no failure.
-    fn prune(&mut self, files: &dyn Files, facts: &Facts, now: Reading, loose: Loose) {
-        let Some(catalog) = &mut self.catalog else {
-            return;
+    /// A bucket may forbid deletions on purpose, so that is no failure. The facts are read again, which fails for a site that has been replaced.
+    fn prune(
+        &mut self,
+        files: &dyn Files,
+        cluster: &dyn Cluster,
+        loose: Loose,
+    ) -> Result<(), Problem> {
+        let (facts, now) = (&self.look(cluster)?, cluster.now());
+        // A restore may be reading any point.
+        let Some(catalog) = self.catalog.as_mut().filter(|_| !facts.is_importing) else {
+            return Ok(());
         };
+        let doubt = catalog
+            .doubt(&self.identity.site, facts.keep_ms, now)
+            .cloned();
+        cluster.report(&mut |report| report.unreadable.clone_from(&doubt));
         let pruning = prune::Pruning {
             site: &self.schedule.site(&catalog.history, &self.identity, now),
             folder: SiteFolder::of(&self.identity),
@@ -373,6 +384,7 @@ impl Site {
         if let Err(problem) = pruning.run(files, catalog) {
             tracing::warn!(cluster = self.identity.cluster, %problem, "cannot delete old backups");
         }
+        Ok(())
     }
 }
 

@@ -85,19 +85,12 @@ impl Storage {
     pub fn read_range(&self, name: &str, range: Range<u64>) -> Result<Option<Vec<u8>>, Problem> {
         let content = match &self.backend {
             Backend::Folder(root) => root.read_range(name, range),
-            Backend::Bucket(bucket) => bucket.get_range(name, range),
+            Backend::Bucket(bucket) => match bucket.get_range(name, range) {
+                Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+                content => content.map(Some),
+            },
         };
-        match content {
-            Err(error)
-                if error.kind() == ErrorKind::NotFound
-                    || error.raw_os_error() == Some(nix::libc::EIO) =>
-            {
-                Ok(None)
-            }
-            content => content
-                .map(Some)
-                .map_err(|error| self.failed("read", name, error)),
-        }
+        content.map_err(|error| self.failed("read", name, error))
     }
 
     pub fn read(&self, name: &str) -> Result<Box<dyn Read + Send>, Problem> {

@@ -7,12 +7,13 @@ use super::listings::{FolderId, Known};
 use crate::failure::{Result, Spend};
 use crate::tree::Folder;
 use quorate_proto::sync::lock;
+use quorate_proto::v1::{Code, Problem};
 use rayon::prelude::*;
 use std::collections::HashMap;
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 
 /// A smaller file is read faster than it is cloned.
 const MIN_CLONED_BYTES: u64 = 8 << 20;
@@ -25,9 +26,38 @@ pub struct Scratch<'a> {
     pub spend: Spend<'a>,
 }
 
+/// Gives up the clones of a backup from another thread. Each block that a pod rewrites while a clone has it takes more of the disk.
+pub struct Valve {
+    /// `None` once it has been opened.
+    clones: Mutex<Option<Vec<Weak<File>>>>,
+}
+
+impl Valve {
+    fn closed() -> Self {
+        Valve {
+            clones: Mutex::new(Some(Vec::new())),
+        }
+    }
+
+    /// Empties the clones that exist, and prevents others.
+    pub fn open(&self) -> Result<()> {
+        let clones = lock(&self.clones).take().unwrap_or_default();
+        Ok(clones
+            .iter()
+            .filter_map(Weak::upgrade)
+            .try_for_each(|it| it.set_len(0))?)
+    }
+
+    fn admit(&self, clone: File) -> Option<Arc<File>> {
+        let clone = Arc::new(clone);
+        lock(&self.clones).as_mut()?.push(Arc::downgrade(&clone));
+        Some(clone)
+    }
+}
+
 /// A file as it was during the pause. It shares its blocks with the original.
 pub struct Clone {
-    pub file: File,
+    pub file: Arc<File>,
     /// It has no pieces yet.
     pub known: Known,
 }
@@ -47,6 +77,7 @@ pub struct Spool<'a> {
     chunks: Mutex<Chunks>,
     clones: Mutex<Clones>,
     can_clone: AtomicBool,
+    pub valve: Arc<Valve>,
 }
 
 impl<'a> Spool<'a> {
@@ -56,6 +87,7 @@ impl<'a> Spool<'a> {
             chunks: Mutex::default(),
             clones: Mutex::default(),
             can_clone: AtomicBool::new(true),
+            valve: Arc::new(Valve::closed()),
         }
     }
 
@@ -96,7 +128,7 @@ impl<'a> Spool<'a> {
     }
 
     /// `None` unless that is faster than reading the file, as it is on XFS and Btrfs.
-    pub fn clone_of(&self, folder: &Folder, original: &File, size: u64) -> Option<File> {
+    pub fn clone_of(&self, folder: &Folder, original: &File, size: u64) -> Option<Arc<File>> {
         let count = || lock(&self.clones).values().map(HashMap::len).sum::<usize>();
         if size < MIN_CLONED_BYTES
             || !self.can_clone.load(Ordering::Relaxed)
@@ -106,8 +138,21 @@ impl<'a> Spool<'a> {
         }
         let file = folder.make_nameless().ok();
         let clone = file.filter(|file| rustix::fs::ioctl_ficlone(file, original).is_ok());
+        let clone = clone.and_then(|it| self.valve.admit(it));
         self.can_clone.store(clone.is_some(), Ordering::Relaxed);
         clone
+    }
+
+    /// Call it after reading a clone.
+    pub fn check_clones(&self) -> Result<()> {
+        if lock(&self.valve.clones).is_some() {
+            return Ok(());
+        }
+        let what =
+            "the volume's disk has no room for what the pods change while their backup is sent";
+        Err(Problem::new(Code::VolumeNoRoom, what)
+            .next("free some space on that disk, or enlarge it")
+            .into())
     }
 
     pub fn add_clone(&self, folder: FolderId, clone: Clone) {

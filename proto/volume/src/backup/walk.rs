@@ -77,6 +77,7 @@ impl Pass<'_> {
                 }) = clones.remove(&known.entry.name)
                 {
                     let pieces = self.pieces(&file, cloned.entry.size, &known.pieces)?;
+                    self.spool.check_clones()?;
                     *known = Known { pieces, ..cloned };
                 }
                 Ok(())

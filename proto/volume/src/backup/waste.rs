@@ -7,6 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 const LIVING_PER_DEAD: u64 = 4;
 /// Less than this is not worth reading a file that has not changed.
 const TOLERATED_BYTES: u64 = 8 << 20;
+/// Each backup adds a few packs, which every later point has to name.
+const SMALL_BYTES: u64 = 2 << 20;
+const TOLERATED_SMALL: usize = 128;
 
 /// `used` has the bytes of each pack that the last copy needs.
 pub fn wasteful(sizes: &BTreeMap<PackId, u64>, used: &BTreeMap<u64, u64>) -> BTreeSet<PackId> {
@@ -16,7 +19,11 @@ pub fn wasteful(sizes: &BTreeMap<PackId, u64>, used: &BTreeMap<u64, u64>) -> BTr
     let living: u64 = packs.iter().map(|(_, living, _)| living).sum();
     let mut dead: u64 = packs.iter().map(|(_, living, size)| size - living).sum();
     packs.sort_by_key(|(_, living, size)| living * 1_000 / size.max(&1));
-    let mut chosen = BTreeSet::new();
+    let small = packs.iter().filter(|(.., size)| *size < SMALL_BYTES);
+    let mut chosen = BTreeSet::from_iter(small.map(|(pack, ..)| *pack));
+    if chosen.len() <= TOLERATED_SMALL {
+        chosen.clear();
+    }
     for (pack, own_living, size) in packs {
         // Sending a pack again must free more than it adds.
         if dead <= TOLERATED_BYTES.max(living / LIVING_PER_DEAD) || 2 * own_living > size {
@@ -36,6 +43,15 @@ mod tests {
         let used = BTreeMap::from_iter((0..).zip(living_mib.iter().map(|it| it << 20)));
         let sizes = used.keys().map(|pack| (PackId(*pack), 16 << 20)).collect();
         Vec::from_iter(wasteful(&sizes, &used).into_iter().map(|pack| pack.0))
+    }
+
+    #[test]
+    fn many_small_packs_are_merged() {
+        for (count, merged) in [(128, 0), (129, 129)] {
+            let used = BTreeMap::from_iter((0..count).map(|pack| (pack, 1_000)));
+            let sizes = used.keys().map(|pack| (PackId(*pack), 1_000)).collect();
+            assert_eq!(wasteful(&sizes, &used).len(), merged);
+        }
     }
 
     #[test]

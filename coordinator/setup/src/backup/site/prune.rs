@@ -69,8 +69,14 @@ impl Pruning<'_> {
         Ok(())
     }
 
-    fn tidies(&self, catalog: &Catalog, history: &History, writer: &String) -> bool {
-        !catalog.unsure.contains(writer)
+    fn is_sure(&self, catalog: &Catalog, writer: &str) -> bool {
+        catalog
+            .doubt(writer, self.facts.keep_ms, self.now)
+            .is_none()
+    }
+
+    fn tidies(&self, catalog: &Catalog, history: &History, writer: &str) -> bool {
+        self.is_sure(catalog, writer)
             && retention::tidies(history, self.site, writer, self.facts.keep_ms, self.now)
     }
 
@@ -100,8 +106,8 @@ impl Pruning<'_> {
         let mut doomed = Vec::new();
         for (writer, packs) in &catalog.packs {
             let is_own = *writer == self.site.id;
-            let may_delete = (is_own || before.is_inherited(self.site, writer))
-                && !catalog.unsure.contains(writer);
+            let may_delete =
+                (is_own || before.is_inherited(self.site, writer)) && self.is_sure(catalog, writer);
             let tidies = self.tidies(catalog, before, writer);
             // An interrupted backup continues with the packs that it has sent.
             let is_awaited = |prefix: &String, id| match self.verdicts.get(prefix) {

@@ -73,7 +73,25 @@ impl Folder {
         Ok(all)
     }
 
-    pub fn read_range(&self, name: &str, range: Range<u64>) -> io::Result<Vec<u8>> {
+    /// A share that is away gives the same errors as a lost file does, so the file counts as lost only while its directory answers.
+    pub fn read_range(&self, name: &str, range: Range<u64>) -> io::Result<Option<Vec<u8>>> {
+        for _ in 0..2 {
+            match self.try_range(name, range.clone()) {
+                Err(error)
+                    if error.kind() == ErrorKind::NotFound
+                        || error.raw_os_error() == Some(nix::libc::EIO) => {}
+                content => return content.map(Some),
+            }
+            self.call(name, |path| {
+                or_as_owner(path.parent().unwrap_or(path), |it| {
+                    fs::read_dir(it)?.next().transpose().map(drop)
+                })
+            })?;
+        }
+        Ok(None)
+    }
+
+    fn try_range(&self, name: &str, range: Range<u64>) -> io::Result<Vec<u8>> {
         let path = self.root.join(name);
         let open = move || {
             let mut file = or_as_owner(&path, |path| File::open(path))?;

@@ -61,7 +61,7 @@ impl<'a> Decrypted<'a> {
             ErrorKind::InvalidData.into()
         })?;
         // A seek to the very start of a segment would read the file's end too.
-        reader.seek(SeekFrom::Start(range.start + 1))?;
+        reader.seek(SeekFrom::Start(range.start | 1))?;
         reader.seek(SeekFrom::Start(range.start))?;
         let mut content = vec![0; length as usize];
         reader.read_exact(&mut content)?;
