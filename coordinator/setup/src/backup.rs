@@ -27,6 +27,8 @@ pub mod site;
 pub mod source;
 pub mod storage;
 pub mod survivor;
+#[cfg(test)]
+mod tests;
 pub mod upload;
 pub mod volume;
 

@@ -6,6 +6,8 @@
 
 mod cache;
 mod content;
+#[cfg(test)]
+mod fuzz_tests;
 mod index;
 mod list;
 mod listings;

@@ -8,6 +8,9 @@ pub mod attributes;
 pub mod backup;
 pub mod failure;
 pub mod format;
+#[cfg(test)]
+#[path = "../../src/fuzz.rs"]
+mod fuzz;
 pub mod restore;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;

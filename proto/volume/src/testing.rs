@@ -2,6 +2,9 @@
 
 #![allow(clippy::unwrap_used, reason = "only tests use it")]
 
+pub mod edits;
+pub mod model;
+
 use super::tree::Folder;
 use rustix::fs::{XattrFlags, lgetxattr, lsetxattr};
 use std::collections::BTreeMap;
@@ -19,6 +22,23 @@ pub fn temp_folder() -> (TempDir, Folder) {
     let place = tempfile::tempdir().unwrap();
     let folder = Folder::top(place.path()).unwrap();
     (place, folder)
+}
+
+/// Bytes that do not compress.
+pub fn noise(seed: u64, length: usize) -> Vec<u8> {
+    let mut bytes = vec![0; length];
+    let mut hasher = blake3::Hasher::new();
+    hasher.update(&seed.to_le_bytes());
+    hasher.finalize_xof().fill(&mut bytes);
+    bytes
+}
+
+/// The most memory that this process has had.
+pub fn peak_bytes() -> u64 {
+    let status = fs::read_to_string("/proc/self/status").unwrap();
+    let (_, rest) = status.split_once("VmHWM:").unwrap();
+    let kib: u64 = rest.split_whitespace().next().unwrap().parse().unwrap();
+    kib << 10
 }
 
 /// Fills a directory with everything that a copy must keep.
