@@ -1,5 +1,6 @@
 //! The names of chunks, and the index that lists those of a pack. No restore needs either.
 
+use crate::format::MAX_PACK_BYTES;
 use quorate_proto::packs::PackId;
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey};
 
@@ -104,7 +105,7 @@ impl Index {
         bytes
     }
 
-    /// `None` if it is damaged, or belongs to another pack or key.
+    /// `None` if it is damaged or impossible, or belongs to another pack or key.
     pub fn open(sealed: &[u8], key: &Key, pack: PackId) -> Option<Index> {
         let (sealed, nonce) = sealed.split_last_chunk()?;
         let mut bytes = sealed.to_vec();
@@ -119,7 +120,7 @@ impl Index {
                 u32::from_le_bytes(*record.last_chunk()?),
             ))
         };
-        Some(Index {
+        let index = Index {
             purpose: [Purpose::Data, Purpose::List]
                 .into_iter()
                 .find(|it| *it as u8 == *purpose)?,
@@ -129,6 +130,8 @@ impl Index {
                 .iter()
                 .map(chunk)
                 .collect::<Option<_>>()?,
-        })
+        };
+        let has_empty_chunk = index.chunks.iter().any(|(_, length)| *length == 0);
+        (!has_empty_chunk && index.pack_bytes() <= MAX_PACK_BYTES as u64).then_some(index)
     }
 }

@@ -15,8 +15,24 @@ const MAX_LEVELS: u32 = 16;
 const BATCH_BYTES: usize = 4 << 20;
 const MAX_BATCH: usize = 4096;
 /// The entry of a file of eight terabytes is smaller.
-const MAX_MESSAGE_BYTES: usize = 512 << 20;
+const MAX_ENTRY_BYTES: usize = 512 << 20;
+/// An extent is within these, even with the fields of a later release.
+const MIN_EXTENT_BYTES: usize = 16;
+const MAX_EXTENT_BYTES: usize = 1 << 10;
+/// Linux has 64 KiB for the names of a file's extended attributes.
+const MAX_EXTENDED: usize = 1 << 15;
+/// A smaller entry takes little memory, whatever it has.
+const UNCOUNTED_BYTES: usize = 64 << 10;
 const MAX_DELIMITER_BYTES: usize = 10;
+
+/// The repeated fields of an [`Entry`], which are counted without taking memory.
+#[derive(Message)]
+struct Counts {
+    #[prost(message, repeated, tag = "9")]
+    extended: Vec<()>,
+    #[prost(message, repeated, tag = "13")]
+    extents: Vec<()>,
+}
 
 /// The messages of one level.
 struct Level<'a> {
@@ -41,21 +57,17 @@ impl<'a> Level<'a> {
         }
     }
 
-    fn next<M: Message + Default>(&mut self) -> Result<Option<M>> {
+    fn next<M>(&mut self, max_bytes: usize, decode: fn(&[u8]) -> Option<M>) -> Result<Option<M>> {
         let mut rest = self.fill(MAX_DELIMITER_BYTES)?;
         let before = rest.len();
         if before == 0 {
             return Ok(None);
         }
         let length = prost::decode_length_delimiter(&mut rest).ok();
-        let length = length
-            .filter(|it| *it <= MAX_MESSAGE_BYTES)
-            .ok_or_else(invalid)?;
+        let length = length.filter(|it| *it <= max_bytes).ok_or_else(invalid)?;
         self.position += before - rest.len();
         let encoded = self.fill(length)?.get(..length);
-        let message = encoded
-            .and_then(|it| M::decode(it).ok())
-            .ok_or_else(invalid)?;
+        let message = encoded.and_then(decode).ok_or_else(invalid)?;
         self.position += length;
         Ok(Some(message))
     }
@@ -80,7 +92,7 @@ impl<'a> Level<'a> {
         while bytes < BATCH_BYTES && batch.len() < MAX_BATCH {
             let next = match &mut self.extents {
                 Extents::Root(only) => only.take(),
-                Extents::Level(above) => above.next::<Extent>()?,
+                Extents::Level(above) => above.next(MAX_EXTENT_BYTES, decode_extent)?,
             };
             let Some(extent) = next else {
                 break;
@@ -141,7 +153,7 @@ impl<'a> Entries<'a> {
 
     pub fn next(&mut self) -> Result<Option<(&[CString], Entry)>> {
         let is_first = self.max_depth == 0;
-        let Some(entry) = self.level.next::<Entry>()? else {
+        let Some(entry) = self.level.next(MAX_ENTRY_BYTES, decode_entry)? else {
             return if is_first { Err(invalid()) } else { Ok(None) };
         };
         let depth = entry.depth as usize;
@@ -162,6 +174,22 @@ impl<'a> Entries<'a> {
         self.max_depth = depth + usize::from(is_directory);
         Ok(Some((&self.path, entry)))
     }
+}
+
+/// Levels of empty chunks could be read for ever, and yield nothing.
+fn decode_extent(encoded: &[u8]) -> Option<Extent> {
+    Extent::decode(encoded).ok().filter(|it| it.size > 0)
+}
+
+/// An empty field has two bytes, and would take many times as much memory.
+fn decode_entry(encoded: &[u8]) -> Option<Entry> {
+    if encoded.len() > UNCOUNTED_BYTES {
+        let Counts { extended, extents } = Counts::decode(encoded).ok()?;
+        if extended.len() > MAX_EXTENDED || extents.len() > encoded.len() / MIN_EXTENT_BYTES {
+            return None;
+        }
+    }
+    Entry::decode(encoded).ok()
 }
 
 fn name(bytes: &[u8]) -> Option<CString> {
