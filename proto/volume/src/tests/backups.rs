@@ -124,6 +124,16 @@ fn a_file_of_several_parts_keeps_its_holes() {
 }
 
 #[test]
+fn a_file_with_thousands_of_holes_has_a_large_entry() {
+    let volume = Volume::new();
+    let file = File::create(volume.at("sieve")).unwrap();
+    for number in 0..4_000 {
+        file.write_all_at(b"data", number << 13).unwrap();
+    }
+    volume.assert_is_current(&volume.back_up());
+}
+
+#[test]
 fn a_list_has_several_levels_and_changes_in_few_places() {
     let volume = Volume::new();
     for number in 0..5_000 {
