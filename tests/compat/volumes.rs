@@ -143,6 +143,8 @@ fn the_files_of_a_full_copy_are_extracted_and_overwrite_nothing() -> Result<()> 
     let content = |path: &str| fs::read_to_string(release.path(path));
     run(&mut extract("--to all")?)?;
     assert_eq!(content("all/marker")?, "second");
+    // The top of that volume is open to all.
+    assert_eq!(fs::metadata(release.path("all"))?.mode() & 0o777, 0o700);
     let lines = fs::metadata(release.path("all/lines"))?;
     assert_eq!((lines.len(), lines.mode() & 0o7777), (1_653, 0o644));
 

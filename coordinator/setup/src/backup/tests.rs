@@ -163,7 +163,10 @@ impl World {
         let data = data_of(point);
         let (into, losses) = self.extract(data).unwrap();
         assert_eq!(losses, Losses::default());
-        self.models.borrow()[&data.id].assert_is_in(into.path());
+        let restored = Model::below(into.path());
+        let models = self.models.borrow();
+        let differing = models[&data.id].differences(&restored);
+        assert!(differing.is_empty(), "{differing:?}");
     }
 
     fn pack_file(&self, tree: &Tree, id: PackId) -> PathBuf {
@@ -220,7 +223,7 @@ impl World {
         backup.pass(&Writers::none(), limit)?;
         self.edit(self.edits);
         assert!(backup.capture(&Writers::none(), limit)?);
-        let model = Model::of(self.source.path());
+        let model = Model::below(self.source.path());
         self.edit(self.edits);
         Ok((backup.finish(limit)?, model))
     }

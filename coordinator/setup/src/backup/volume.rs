@@ -125,6 +125,8 @@ impl Vault {
         let target = Target {
             selection: Selection::new(path),
             keeps_owners: nix::unistd::geteuid().is_root(),
+            // A volume's top is often open to all, because only its pods can reach it.
+            restores_top: false,
             ..Target::new(&top, &|_| Ok(()))
         };
         let (sent, unpacked) = self.pipe(data, &target.selection, progress, |input| {

@@ -23,6 +23,8 @@ pub struct Target<'a> {
     pub done_bytes: AtomicU64,
     /// Otherwise the files belong to the present user, and have only the extended attributes that any user may set.
     pub keeps_owners: bool,
+    /// Otherwise `top` keeps its own owner, mode and extended attributes.
+    pub restores_top: bool,
 }
 
 impl<'a> Target<'a> {
@@ -35,6 +37,7 @@ impl<'a> Target<'a> {
             skip_bytes: None,
             done_bytes: AtomicU64::new(0),
             keeps_owners: true,
+            restores_top: true,
         }
     }
 }
@@ -95,7 +98,9 @@ impl Unpacker<'_> {
         self.enter(&[])?;
         let attributes = self.top_attributes.take();
         let attributes = attributes.ok_or_else(|| damaged("it lacks the top directory"))?;
-        attributes.apply(&Subject::Open(&self.target.top.file))?;
+        if self.target.restores_top {
+            attributes.apply(&Subject::Open(&self.target.top.file))?;
+        }
         Ok(is_found)
     }
 

@@ -56,6 +56,13 @@ impl Model {
         Model(paths(top).into_iter().map(describe).collect())
     }
 
+    /// Without the top directory itself.
+    pub fn below(top: &Path) -> Model {
+        let mut model = Model::of(top);
+        model.0.remove(Path::new(""));
+        model
+    }
+
     /// The paths that only one of the two has, or at which they differ.
     pub fn differences<'a>(&'a self, other: &'a Model) -> BTreeSet<&'a PathBuf> {
         let all = self.0.keys().chain(other.0.keys());

@@ -86,7 +86,7 @@ fn assert_is_found_and_healed(world: &World, damaged: PackId) {
 fn a_damaged_pack_costs_the_files_that_are_named_and_is_sent_again() {
     let (world, point) = backed_up_twice();
     let saved = [&world.location, &world.cache].map(|it| (it.path(), Saved::of(it.path())));
-    let model = Model::of(world.source.path());
+    let model = Model::below(world.source.path());
     let (of_data, _) = packs_of(&world, &point);
     assert_eq!(of_data.len(), 2);
     for (pack, harm) in of_data.iter().flat_map(|it| HARMS.map(|harm| (*it, harm))) {
@@ -95,7 +95,7 @@ fn a_damaged_pack_costs_the_files_that_are_named_and_is_sent_again() {
         harm.apply(&world.pack_file(tree_of(&point), pack));
 
         let (into, losses) = world.extract(data_of(&point)).unwrap();
-        let restored = Model::of(into.path());
+        let restored = Model::below(into.path());
         let differing = model.differences(&restored).into_iter();
         let differing = Vec::from_iter(differing.map(|it| it.display().to_string()));
         assert_eq!(losses.files, differing);

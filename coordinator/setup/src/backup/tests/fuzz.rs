@@ -145,7 +145,7 @@ fn read_all(world: &World) {
         let listed = world.vault().list_files(data, b"", &mut |_| Ok(()));
         if let Ok((into, losses)) = world.extract(data) {
             assert_eq!(listed, Ok(()));
-            assert!(!losses.is_empty() || ORIGINAL.models.contains(&Model::of(into.path())));
+            assert!(!losses.is_empty() || ORIGINAL.models.contains(&Model::below(into.path())));
         }
     }
 }
