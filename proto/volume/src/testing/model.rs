@@ -1,5 +1,6 @@
 //! What a restore has to reproduce. It is read without the code that is under test.
 
+use nix::sys::statfs::{XFS_SUPER_MAGIC, fstatfs};
 use rustix::fs::{SeekFrom, lgetxattr, llistxattr, seek};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fs::File;
@@ -7,8 +8,7 @@ use std::ops::Range;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
-/// A copy does not keep the hole of a file that has only one block.
-const BLOCK_BYTES: u64 = 4096;
+const BLOCK_BYTES: usize = 4096;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Node {
@@ -26,8 +26,9 @@ pub struct Node {
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Content {
     size: u64,
-    /// The rest is holes.
-    runs: Vec<Range<u64>>,
+    /// The rest is holes. They do not count in a file of one block, nor on XFS, where reading a file can turn a hole into zeros.
+    runs: Option<Vec<Range<u64>>>,
+    /// Of the blocks that are not blank, with their offsets.
     digest: blake3::Hash,
 }
 
@@ -109,19 +110,21 @@ fn extended(path: &Path) -> BTreeMap<Vec<u8>, Vec<u8>> {
 
 fn content(path: &Path, size: u64) -> Content {
     let file = File::open(path).unwrap();
-    let runs = match size <= BLOCK_BYTES {
-        true => Vec::from_iter(Some(0..size)),
-        false => runs(&file),
-    };
+    let runs = runs(&file);
     let mut hasher = blake3::Hasher::new();
-    for run in &runs {
-        let mut bytes = vec![0; (run.end - run.start) as usize];
-        file.read_exact_at(&mut bytes, run.start).unwrap();
-        hasher.update(&bytes);
+    let blocks = runs.iter().cloned().flat_map(|it| it.step_by(BLOCK_BYTES));
+    for offset in blocks {
+        let mut block = [0; BLOCK_BYTES];
+        let length = BLOCK_BYTES.min((size - offset) as usize);
+        file.read_exact_at(&mut block[..length], offset).unwrap();
+        if block != [0; BLOCK_BYTES] {
+            hasher.update(&offset.to_le_bytes()).update(&block);
+        }
     }
+    let is_on_xfs = fstatfs(&file).unwrap().filesystem_type() == XFS_SUPER_MAGIC;
     Content {
         size,
-        runs,
+        runs: (size > BLOCK_BYTES as u64 && !is_on_xfs).then_some(runs),
         digest: hasher.finalize(),
     }
 }
