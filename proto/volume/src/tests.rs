@@ -117,6 +117,9 @@ impl Volume {
         backup.pass(&Writers::none(), &limit)?;
         assert!(backup.capture(&Writers::none(), &limit)?);
         let stored = backup.finish(&limit);
+        if stored.is_err() {
+            backup.abandon();
+        }
         wait_for_tick(began);
         stored
     }
