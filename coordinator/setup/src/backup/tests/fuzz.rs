@@ -113,8 +113,11 @@ fn with_value(entry: &[u8], at: Index, value: Value) -> Option<Vec<u8>> {
     serde_json::to_vec(&entry).ok()
 }
 
+fn is_entry(path: &Path) -> bool {
+    path.extension().is_some_and(|it| it == "json")
+}
+
 fn apply(Saved(files): &mut Saved, file: Index, change: Change) -> Option<()> {
-    let is_entry = |path: &Path| path.extension().is_some_and(|it| it == "json");
     let mut paths = Vec::from_iter(files.keys().cloned());
     paths.retain(|path| is_entry(path) || !matches!(change, Change::SetValue(..)));
     let path = paths.get(file.index(paths.len().max(1)))?;
@@ -150,6 +153,36 @@ fn read_all(world: &World) {
     }
 }
 
+fn read_and_continue(location: &Saved, waited_hours: u64) {
+    let mut world = World::new(0);
+    world.key.recipient.clone_from(&ORIGINAL.key.recipient);
+    world.key.file.clone_from(&ORIGINAL.key.file);
+    world.facts.is_thinned = true;
+    location.put_into(world.location.path());
+    read_all(&world);
+
+    world.wait(1_000 + waited_hours * HOUR_MS);
+    world.write("new", "content");
+    world.assert_restores(&world.back_up(&mut started()));
+}
+
+#[test]
+fn any_number_in_an_entry_may_be_the_largest() {
+    let mut files = ORIGINAL.location.0.iter().rev();
+    let (path, text) = files.find(|(path, _)| is_entry(path)).unwrap();
+    let entry: Value = serde_json::from_slice(text).unwrap();
+    let mut numbers = pointers(&entry, String::new());
+    numbers.retain(|it| entry.pointer(it).is_some_and(Value::is_number));
+    assert!(numbers.len() > 10);
+    for pointer in numbers {
+        println!("{pointer}");
+        let (mut entry, mut location) = (entry.clone(), ORIGINAL.location.clone());
+        *entry.pointer_mut(&pointer).unwrap() = u64::MAX.into();
+        (location.0).insert(path.clone(), entry.to_string().into_bytes());
+        read_and_continue(&location, 3);
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { timeout: 60_000, ..config() })]
 
@@ -159,15 +192,7 @@ proptest! {
         for (file, change) in changes {
             apply(&mut location, file, change);
         }
-        let mut world = World::new(0);
-        world.key.recipient.clone_from(&ORIGINAL.key.recipient);
-        world.key.file.clone_from(&ORIGINAL.key.file);
-        location.put_into(world.location.path());
-        read_all(&world);
-
-        world.wait(1_000 + waited_hours * HOUR_MS);
-        world.write("new", "content");
-        world.assert_restores(&world.back_up(&mut started()));
+        read_and_continue(&location, waited_hours);
         prop_assert!(peak_bytes() < MAX_MEMORY_BYTES);
     }
 }
