@@ -367,7 +367,7 @@ impl Schedule {
                 coordinator: facts.coordinator.clone(),
                 ..site
             },
-            number: newest.map_or(1, |point| point.number + 1),
+            number: newest.map_or(1, |point| point.number.saturating_add(1)),
             taken: Reading {
                 wall: held.requested,
                 ..now
