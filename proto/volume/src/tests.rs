@@ -176,5 +176,8 @@ impl Volume {
 }
 
 fn unpack(compressed: &[u8], target: &Target) -> Result<bool> {
-    archive::unpack(&mut archive::decompressing(compressed)?, target)
+    archive::unpack(
+        &mut archive::Decompressed::new(std::io::Cursor::new(compressed.to_vec()))?,
+        target,
+    )
 }

@@ -7,7 +7,7 @@ use crate::link::failure::LinkFailure;
 use crate::orders::snapshot::send::upload;
 use crate::paths::Paths;
 use crate::state::identity::{AgentIdentity, not_enrolled};
-use crate::volumes::archive::{Target, compressing, decompressing, pack, unpack};
+use crate::volumes::archive::{Decompressed, Target, compressing, pack, unpack};
 use crate::volumes::directories::{Directory, Draft};
 use crate::volumes::failure::{self, Limit};
 use crate::volumes::room::Room;
@@ -173,11 +173,11 @@ fn unpack_and_publish(
     skip_bytes: Option<u64>,
     limit: &Limit,
 ) -> failure::Result<()> {
-    let mut input = ChunkReader {
+    let mut input = Decompressed::new(ChunkReader {
         chunks,
         present: Cursor::default(),
         has_ended: false,
-    };
+    })?;
     let spend = |bytes| room.spend(bytes);
     let target = Target {
         skip_bytes: skip_bytes.filter(|it| *it > 0),
@@ -188,10 +188,8 @@ fn unpack_and_publish(
         None => draft.sync(),
     };
     // Only the first sync after a failed write reports that, so a draft whose checkpoint has failed is not kept.
-    let unpacked = beside(CHECKPOINT_EVERY, checkpoint, || {
-        unpack(&mut decompressing(&mut input)?, &target)
-    })?;
-    let is_cut_off = input.has_ended;
+    let unpacked = beside(CHECKPOINT_EVERY, checkpoint, || unpack(&mut input, &target))?;
+    let is_cut_off = input.has_ended();
     // The call ends now, and not after the draft is removed.
     drop(input);
     if let Err(failure) = unpacked {
@@ -251,9 +249,11 @@ struct ChunkReader {
 impl Read for ChunkReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         while !self.has_ended && self.present.fill_buf()?.is_empty() {
-            let next = self.chunks.blocking_recv();
-            self.has_ended = !matches!(next, Some(Some(_)));
-            let chunk = next.ok_or(io::ErrorKind::BrokenPipe)?;
+            let chunk = self
+                .chunks
+                .blocking_recv()
+                .ok_or(io::ErrorKind::BrokenPipe)?;
+            self.has_ended = chunk.is_none();
             self.present = Cursor::new(chunk.unwrap_or_default());
         }
         self.present.read(buffer)

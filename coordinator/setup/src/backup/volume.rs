@@ -166,7 +166,7 @@ impl Vault {
             Err(error) => return (Ok(Losses::default()), Err(error.into())),
         };
         std::thread::scope(|scope| {
-            let reading = scope.spawn(move || read(&mut archive::decompressing(from)?));
+            let reading = scope.spawn(move || read(&mut archive::Decompressed::new(from)?));
             let sending = Sending {
                 skip_bytes: 0,
                 fills_gaps: true,

@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 
 fn decompressed(archive: &[u8]) -> Vec<u8> {
     let mut plain = Vec::new();
-    let mut input = archive::decompressing(archive).unwrap();
+    let mut input = archive::Decompressed::new(std::io::Cursor::new(archive.to_vec())).unwrap();
     input.read_to_end(&mut plain).unwrap();
     plain
 }
