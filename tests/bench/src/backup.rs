@@ -29,8 +29,8 @@ const TABLES: Store = Store {
 const SCALE: u64 = 340;
 const ACCOUNTS_PER_SCALE: u64 = 100_000;
 const BACKUPS_UNDER_LOAD: usize = 3;
-/// pgbench changes the database for this long before each pair of backups.
-const LOAD_TIME: Duration = Duration::from_secs(10);
+/// pgbench changes the database for this long before each pair of backups. PostgreSQL writes its tables only once its buffers are full.
+const LOAD_TIME: Duration = Duration::from_secs(20);
 
 #[derive(clap::Args)]
 pub struct Options {
@@ -45,7 +45,7 @@ pub struct Options {
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..=100))]
     percent: u64,
     /// Transactions of pgbench per second
-    #[arg(long, default_value_t = 100, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, default_value_t = 1_000, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
     rate: u32,
 }
 
