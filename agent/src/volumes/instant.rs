@@ -12,8 +12,8 @@ use std::time::{Duration, Instant};
 
 /// The most passes that follow each other to catch up with the pods.
 const MAX_PASSES: usize = 4;
-/// Another pass follows only one that took less than this part of the one before it.
-const SPEEDUP: f64 = 0.8;
+/// Another pass follows only if one of the last two took less than this part of the other.
+const STEADY: f64 = 0.8;
 /// So little changes during a shorter pass that another one gains nothing.
 const FAST_ENOUGH: Duration = Duration::from_millis(500);
 /// The last pass takes at most so many times as long as an ordinary one.
@@ -97,14 +97,14 @@ pub struct Copy<'a, R> {
 impl<R: Replica> Copy<'_, R> {
     /// The caller syncs or sends what the last passes have found.
     pub fn run(mut self) -> Result<Copied> {
-        let took = self.pass()?;
+        let mut took = self.pass()?;
         (self.replicas.iter_mut()).try_for_each(|it| it.settle(self.limit))?;
         if took > FAST_ENOUGH {
-            self.catch_up(took)?;
+            took = self.catch_up(took)?;
         }
-        self.meet_and_catch_up(BackupStage::Sent, SENT_WAIT)?;
+        let took = self.meet_and_catch_up(BackupStage::Sent, SENT_WAIT, took)?;
         let prepared = self.pods.prepare(self.limit);
-        let copied = prepared.and_then(|preparation| self.complete(preparation));
+        let copied = prepared.and_then(|preparation| self.complete(preparation, took));
         let finished = self.pods.finish(self.limit);
         let copied = copied.and_then(|copied| finished.map(|()| copied))?;
         Ok(Copied {
@@ -113,7 +113,8 @@ impl<R: Replica> Copy<'_, R> {
         })
     }
 
-    fn complete(&mut self, preparation: Preparation) -> Result<Copied> {
+    /// `took` is the time of the last pass.
+    fn complete(&mut self, preparation: Preparation, took: Duration) -> Result<Copied> {
         let wait = if self.pods.are_held() {
             HELD_WAIT
         } else {
@@ -132,10 +133,8 @@ impl<R: Replica> Copy<'_, R> {
             return Ok(copied(Consistency::Idle, Duration::ZERO));
         };
         let allowed = self.max_pause.min(tolerance);
-        let took = self.catch_up(Duration::MAX)?;
-        let took = self
-            .meet_and_catch_up(BackupStage::CaughtUp, wait)?
-            .unwrap_or(took);
+        let took = self.catch_up(took)?;
+        let took = self.meet_and_catch_up(BackupStage::CaughtUp, wait, took)?;
         (self.set_priority)(Priority::Urgent);
         let tried = self.try_pause(took, allowed, wait);
         (self.set_priority)(Priority::Background);
@@ -164,12 +163,12 @@ impl<R: Replica> Copy<'_, R> {
         Ok(copied(Consistency::Command, paused))
     }
 
-    /// Repeats the pass while that makes it faster. Returns how long the last one took.
+    /// Repeats the pass until its time is steady. Returns how long the last one took.
     fn catch_up(&mut self, mut took: Duration) -> Result<Duration> {
         for _ in 0..MAX_PASSES {
             let before = took;
             took = self.pass()?;
-            if took < FAST_ENOUGH || took.as_secs_f64() > before.as_secs_f64() * SPEEDUP {
+            if took < FAST_ENOUGH || took.min(before) > took.max(before).mul_f64(STEADY) {
                 break;
             }
         }
@@ -251,17 +250,19 @@ impl<R: Replica> Copy<'_, R> {
         }
     }
 
-    /// Returns how long the last pass took, if the wait has made one necessary.
+    /// Returns how long the last pass took.
     fn meet_and_catch_up(
         &mut self,
         stage: BackupStage,
         wait: Duration,
-    ) -> Result<Option<Duration>> {
+        took: Duration,
+    ) -> Result<Duration> {
         let began = Instant::now();
         self.meet(stage, wait)?;
-        (began.elapsed() > FAST_ENOUGH)
-            .then(|| self.catch_up(Duration::MAX))
-            .transpose()
+        match began.elapsed() > FAST_ENOUGH {
+            true => self.catch_up(took),
+            false => Ok(took),
+        }
     }
 
     fn leave(&mut self) -> Result<()> {

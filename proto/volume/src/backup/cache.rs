@@ -70,7 +70,7 @@ impl Cache {
         let listings = Listings::default();
         for _ in 0..summary.folders {
             let (folder, encoded) = self.read_record(&mut input)?;
-            listings.set(folder, encoded);
+            listings.set(folder, &encoded);
         }
         Some((summary, listings))
     }

@@ -1,6 +1,7 @@
 //! What the last pass has found in each directory. A listing stays encoded, because there may be millions of entries.
 
 use super::index::ChunkId;
+use crate::archive::LEVEL;
 use crate::failure::Result;
 use crate::format::Entry;
 use bytes::Bytes;
@@ -14,6 +15,8 @@ use std::sync::Mutex;
 pub type FolderId = u64;
 /// No stamp has this value, so the next pass reads the file.
 pub const UNSETTLED: u64 = 0;
+/// A smaller listing is not worth the time that zstd takes to start.
+const MIN_COMPRESSED_BYTES: usize = 4 << 10;
 
 #[derive(Clone, PartialEq, Message)]
 pub struct Known {
@@ -80,19 +83,49 @@ pub fn append(encoded: &mut Vec<u8>, message: &impl Message) {
         .expect("a vector grows");
 }
 
+/// A listing as it stays in memory.
+#[derive(Clone)]
+enum Kept {
+    Plain(Bytes),
+    Compressed { frame: Bytes, size: usize },
+}
+
+impl Kept {
+    /// A copy leaves no gap in the heap, as shrinking a vector would.
+    fn new(encoded: &[u8]) -> Self {
+        let size = encoded.len();
+        let frame = (size >= MIN_COMPRESSED_BYTES).then(|| zstd::bulk::compress(encoded, LEVEL));
+        match frame {
+            Some(Ok(frame)) => Kept::Compressed {
+                frame: Bytes::copy_from_slice(&frame),
+                size,
+            },
+            Some(Err(_)) | None => Kept::Plain(Bytes::copy_from_slice(encoded)),
+        }
+    }
+
+    fn listing(self) -> Listing {
+        Listing(match self {
+            Kept::Plain(encoded) => encoded,
+            Kept::Compressed { frame, size } => zstd::bulk::decompress(&frame, size)
+                .expect("this process has compressed it")
+                .into(),
+        })
+    }
+}
+
 #[derive(Default)]
-pub struct Listings(Mutex<HashMap<FolderId, Listing>>);
+pub struct Listings(Mutex<HashMap<FolderId, Kept>>);
 
 impl Listings {
     pub fn get(&self, folder: FolderId) -> Listing {
-        lock(&self.0).get(&folder).cloned().unwrap_or_default()
+        let kept = lock(&self.0).get(&folder).cloned();
+        kept.map(Kept::listing).unwrap_or_default()
     }
 
-    pub fn set(&self, folder: FolderId, encoded: Vec<u8>) {
-        // A copy leaves no gap in the heap, as shrinking the vector would.
-        if self.get(folder).0 != encoded {
-            lock(&self.0).insert(folder, Listing(Bytes::copy_from_slice(&encoded)));
-        }
+    pub fn set(&self, folder: FolderId, encoded: &[u8]) {
+        let kept = Kept::new(encoded);
+        lock(&self.0).insert(folder, kept);
     }
 
     pub fn folders(&self) -> Vec<FolderId> {
@@ -114,7 +147,7 @@ impl Listings {
             change(&mut known)?;
             append(&mut encoded, &known);
         }
-        self.set(folder, encoded);
+        self.set(folder, &encoded);
         Ok(())
     }
 

@@ -112,7 +112,8 @@ impl Pass<'_> {
 
     fn folder(&self, name: &CStr, folder: &Folder) -> Result<Known> {
         let id = self.inode(&folder.status);
-        let mut earlier = self.listings.get(id).peekable();
+        let before = self.listings.get(id);
+        let mut earlier = before.clone().peekable();
         let mut encoded = Vec::new();
         for names in folder.names()?.chunks(BATCH) {
             let mut pairs = Vec::with_capacity(names.len());
@@ -134,7 +135,9 @@ impl Pass<'_> {
                 append(&mut encoded, known);
             }
         }
-        self.listings.set(id, encoded);
+        if before.0 != encoded {
+            self.listings.set(id, &encoded);
+        }
         let attributes = Attributes::read(&Subject::Open(&folder.file), &folder.status)?;
         self.observe(&folder.file)?;
         Ok(Known {
