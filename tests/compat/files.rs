@@ -95,6 +95,15 @@ fn kept(cluster: &Value) -> Value {
     cluster
 }
 
+/// The migration gives a file without `every` today's default. Its own test shows that an interval which the file names stays.
+fn unmigrated(record: &Value) -> Value {
+    let mut record = record.clone();
+    if let Some(Value::Object(volumes)) = record.pointer_mut("/spec/volume_backups") {
+        volumes.remove("every_seconds");
+    }
+    record
+}
+
 #[test]
 fn records_keep_their_keys_and_fields() -> Result<()> {
     each(|release| {
@@ -107,7 +116,8 @@ fn records_keep_their_keys_and_fields() -> Result<()> {
                     .context("deleted")?;
                 // Only the steps of a change are stored in another form.
                 if *key != change_key().as_str() {
-                    contains(old, &new).with_context(|| format!("the migration of {key}"))?;
+                    contains(&unmigrated(old), &new)
+                        .with_context(|| format!("the migration of {key}"))?;
                 }
                 check_record(key, &new).with_context(|| format!("{key} in {}", name(&path)))?;
             }

@@ -334,7 +334,7 @@ impl Agent for Service {
         &self,
         _request: Request<Streaming<quorate_proto::v1::BackupPart>>,
     ) -> Result<Response<Self::SendBackupStream>, Status> {
-        Err(Status::unimplemented("no test sends a backup"))
+        Err(Status::not_found("the transfer has ended"))
     }
 
     async fn send_snapshot(

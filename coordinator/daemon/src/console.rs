@@ -14,6 +14,7 @@ mod drawing;
 mod page;
 mod pages;
 mod restore;
+mod restore_jobs;
 mod session;
 mod timeline;
 mod view;

@@ -240,3 +240,29 @@ async fn a_volume_travels_through_the_coordinator() {
     assert_eq!(transfer::receive(&context, &order).await.err(), None);
     assert_eq!(describe(&context.paths.at(&wanted.path)), describe(&source));
 }
+
+/// The coordinator accepts a transfer once, so this is what an order meets that runs again.
+#[tokio::main(flavor = "current_thread")]
+pub async fn a_backup_whose_transfer_has_ended_does_nothing() {
+    let (_root, context) = temp_context();
+    let coordinator = Coordinator::start(Answers::default()).await;
+    let identity = agent_identity(&coordinator.ca, "n1", &[&coordinator.endpoint]);
+    identity.save(&context.paths).unwrap();
+    populate(&context.paths.at("/source"));
+    let claim = Claim {
+        uid: crate::volumes::testing::UID.to_owned(),
+        source: VolumeSource::Path.into(),
+        path: "/source".to_owned(),
+        ..Claim::default()
+    };
+    let order = quorate_proto::v1::SendBackup {
+        claims: vec![claim],
+        ..Default::default()
+    };
+    assert!(
+        soon("the refusal", backup::run(&context, &order))
+            .await
+            .is_err()
+    );
+    assert!(!context.paths.backup_caches().exists());
+}

@@ -1,15 +1,14 @@
 //! Restores claims to a restore point. An admin chooses them, sees the plan, gives the key and follows the progress.
 //!
-//! `form` reads what the browser sends, `calls` makes the calls as that admin, and `jobs` runs the restore in the background.
+//! `form` reads what the browser sends, `calls` makes the calls as that admin, and `background` runs the restore.
 //! The key is only in memory, from the confirmation until the data has arrived.
 
+mod background;
 mod calls;
 mod form;
-mod jobs;
-
-pub use jobs::{Job, Jobs};
 
 use super::page::{Page, PageError, Shown};
+use super::restore_jobs::{Job, Stage};
 use super::session::{Gate, Session, answer};
 use super::view::*;
 use askama::Template;
@@ -18,7 +17,6 @@ use axum::extract::{Path, RawQuery, State as Shared};
 use axum::response::Redirect;
 use calls::Calls;
 use form::{Confirmed, Selection};
-use jobs::Stage;
 use quorate_engine::Engine;
 use quorate_engine::api::backups::Known;
 use quorate_planner::history::choice::Stored;
@@ -270,7 +268,7 @@ pub async fn start(
     let shared = &gate.engine.shared;
     shared.audit(&who, "restore-volumes", detail).await?;
     let job = gate.restores.admit(&cluster, job)?;
-    jobs::spawn(Calls::new(&session, job), plan, vault, &gate.shutdown);
+    background::spawn(Calls::new(&session, job), plan, vault, &gate.shutdown);
     let progress = format!("/clusters/{cluster}/restore/progress");
     Ok(Redirect::to(&progress))
 }

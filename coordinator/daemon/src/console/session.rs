@@ -2,7 +2,7 @@
 
 use super::credential::{self, Credential};
 use super::page::{self, Page, PageError, Shown, User};
-use super::restore::Jobs;
+use super::restore_jobs::Jobs;
 use crate::coordinators::Coordinators;
 use crate::server::authorize::{Authorized, may_call};
 use crate::server::console_access::ConsoleAccess;

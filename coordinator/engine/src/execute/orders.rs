@@ -12,7 +12,6 @@ pub mod storage;
 pub mod update;
 pub mod volumes;
 
-use crate::execute::snapshots::Purpose;
 use crate::observe::View;
 use crate::observe::endpoint::servers_behind_target;
 use crate::shared::Shared;
@@ -41,6 +40,15 @@ pub struct OrderBuilder<'a> {
     record: &'a ClusterRecord,
     desired: &'a DesiredState,
     facts: &'a Facts,
+}
+
+/// Why a snapshot is taken.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Purpose {
+    /// It is one of those that `snapshots.keep` counts.
+    History,
+    /// It joins the history only if a snapshot is due there. Otherwise it stays until the next one.
+    RestorePoint,
 }
 
 pub fn take_snapshot(record: &ClusterRecord, snapshot: String, purpose: Purpose) -> Action {

@@ -4,6 +4,7 @@
 #[cfg(test)]
 mod tests;
 
+pub use super::orders::Purpose;
 use super::{orders, query};
 use crate::agents::AgentState;
 use crate::shared::Shared;
@@ -21,15 +22,6 @@ const COPIES: usize = 2;
 const TAKE_SECONDS: u32 = 420;
 /// Enough to send that database at 20 Mbit/s.
 pub const SEND_SECONDS: u32 = 3_600;
-
-/// Why a snapshot is taken.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Purpose {
-    /// It is one of those that `snapshots.keep` counts.
-    History,
-    /// It joins the history only if a snapshot is due there. Otherwise it stays until the next one.
-    RestorePoint,
-}
 
 /// One member, as its last report shows it.
 #[derive(Clone, Debug, PartialEq)]

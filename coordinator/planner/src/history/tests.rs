@@ -373,6 +373,7 @@ fn facts(claims: &str) -> Facts {
     let group = |uid: char| Group {
         node: NodeName("n1".into()),
         claims: vec![Claim {
+            name: format!("{uid}/data"),
             uid: ClaimUid(uid.into()),
             source: VolumeSource::Own,
             ..Claim::default()

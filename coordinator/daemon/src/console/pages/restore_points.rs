@@ -1,7 +1,8 @@
 //! A cluster's restore points. The script loads them into its page.
 
 use crate::console::page::{Page, Shown};
-use crate::console::restore::{self, Job};
+use crate::console::restore;
+use crate::console::restore_jobs::Job;
 use crate::console::session::{Gate, Session, answer};
 use crate::console::view::*;
 use askama::Template;

@@ -1,6 +1,6 @@
 //! The calls of a restore. They are made as the admin who has asked for it, so a revocation stops it before it changes anything.
 
-use super::jobs::{Job, Stage};
+use crate::console::restore_jobs::{Job, Stage};
 use crate::console::session::{Client, Session};
 use crate::server::problem;
 use quorate_proto::sync::lock;

@@ -217,7 +217,13 @@ async fn a_write_needs_its_sessions_token_and_is_audited() {
 #[tokio::test]
 async fn only_an_admin_restores_and_no_answer_repeats_the_key() {
     const PATH: &str = "/clusters/a/restore";
-    let env = with_cluster().await;
+    let env = TestEnv::new().await;
+    let session = env.node("n1").await.session().await;
+    let host = HostFacts {
+        addresses: vec!["10.0.0.1".to_owned()],
+        ..Default::default()
+    };
+    env.report(&session, host).await;
     env.apply(FILE).await;
     let admin = Tab::signed_in(&env, &env.admin).await;
     let operator = Tab::signed_in(&env, &env.user("otto", "operator").await).await;
