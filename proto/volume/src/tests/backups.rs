@@ -227,15 +227,14 @@ fn capture_of_large_file() -> u64 {
     spent.load(Ordering::Relaxed)
 }
 
+/// It reaches the clones only if `TMPDIR` is on XFS or Btrfs.
 #[test]
 fn a_capture_needs_room_only_for_what_has_changed() {
-    assert!(capture_of_large_file() < 600 << 10);
-}
-
-#[test]
-#[ignore = "TMPDIR has to be on XFS or Btrfs"]
-fn a_capture_clones_a_large_file() {
-    assert_eq!(capture_of_large_file(), 0);
+    let [original, clone] = [(); 2].map(|()| tempfile::tempfile().unwrap());
+    match rustix::fs::ioctl_ficlone(&clone, &original) {
+        Ok(()) => assert_eq!(capture_of_large_file(), 0),
+        Err(_) => assert!((1..600 << 10).contains(&capture_of_large_file())),
+    }
 }
 
 #[test]
