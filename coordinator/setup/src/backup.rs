@@ -1,7 +1,7 @@
 //! Backs up the coordinator's state to one file ([`file`]) and restores it ([`restore`]). An [`archive`] holds that file together with a
 //! cluster's snapshot and keys, encrypted. Archives are kept in a [`storage`] away from the site, in the [`layout`] of restore points.
 //! A [`site`] takes those points, a [`catalog`] lists them, and a [`source`] reads one. The data of claims is in [`packs`]: a backup
-//! adds to a [`shelf`], [`scrub`] looks for damage, and [`volume`] reads them.
+//! adds to a [`shelf`], [`scrub`] looks for damage, and [`source::volume`] reads them.
 //!
 //! The file contains the CA's private key. It omits artifacts, which are large and can be added again, and the serving certificate, which
 //! is reissued for the new addresses.
@@ -30,7 +30,6 @@ pub mod survivor;
 #[cfg(test)]
 mod tests;
 pub mod upload;
-pub mod volume;
 
 pub use file::{Backup, read, write};
 pub use restore::{

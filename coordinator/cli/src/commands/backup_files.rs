@@ -17,7 +17,7 @@ use quorate_planner::history::{Data, History, Point, PointClaim};
 use quorate_proto::v1::{Code, Problem};
 use quorate_setup::backup::blocking;
 use quorate_setup::backup::source::Vault;
-use quorate_setup::backup::volume::File;
+use quorate_setup::backup::source::volume::File;
 use quorate_state::backups::{restore_point, unix_ms};
 use quorate_system::files::{make_folder, problem};
 use quorate_text::units::rfc3339;

@@ -4,7 +4,7 @@ use super::Show;
 use super::volumes::backups;
 use crate::args::Format;
 use quorate_proto::v1::{Problem, RestorePoint};
-use quorate_setup::backup::volume::{File, FileKind, Losses};
+use quorate_setup::backup::source::volume::{File, FileKind, Losses};
 use quorate_text::names::one_per_line;
 use quorate_text::units::{bytes, rfc3339};
 use quorate_text::{Style, clean, clean_lines, json, one_line, yaml};

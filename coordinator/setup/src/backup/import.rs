@@ -4,7 +4,7 @@
 
 use super::blocking;
 use super::source::Vault;
-use super::volume::{Losses, Sending};
+use super::source::volume::{Losses, Sending};
 use quorate_planner::history::Data;
 use quorate_proto::limits::ARTIFACT_CHUNK_BYTES;
 use quorate_proto::v1::import_volume_request::Part;

@@ -1,5 +1,7 @@
 //! Opens a restore point with an age identity. The CLI does this, and the daemon only for a restore from the console. Every call blocks.
 
+pub mod volume;
+
 use super::archive::{self, Contents, Verified};
 use super::key;
 use super::layout::COMPRESSED;
@@ -118,12 +120,12 @@ impl Vault {
         }
     }
 
-    pub(super) fn decryptor<R: BufRead>(&self, file: R) -> Result<StreamReader<R>, DecryptError> {
+    fn decryptor<R: BufRead>(&self, file: R) -> Result<StreamReader<R>, DecryptError> {
         let identities = self.identities.iter().map(|it| &**it as &dyn Identity);
         Decryptor::new_buffered(file)?.decrypt(identities)
     }
 
-    pub(super) fn decrypt(&self, name: &str) -> Result<impl Read + Send + use<>, Problem> {
+    fn decrypt(&self, name: &str) -> Result<impl Read + Send + use<>, Problem> {
         let decrypted = self.decryptor(io::BufReader::new(self.storage.read(name)?));
         decrypted.map_err(|error| match matches!(error, DecryptError::NoMatchingKeys) {
             true => Problem::new(Code::BackupKey, "the age identity does not decrypt this backup")
@@ -133,7 +135,7 @@ impl Vault {
         })
     }
 
-    pub(super) fn damaged(&self, name: &str, error: &(dyn std::error::Error + 'static)) -> Problem {
+    fn damaged(&self, name: &str, error: &(dyn std::error::Error + 'static)) -> Problem {
         Problem::new(
             Code::BackupDamaged,
             "the backup is damaged, or its download was interrupted",

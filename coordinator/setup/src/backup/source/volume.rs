@@ -6,8 +6,8 @@ pub use quorate_volume::archive::File;
 pub use quorate_volume::restore::{Losses, Progress, Sending};
 pub use quorate_volume::tree::Kind as FileKind;
 
-use super::packs::content_path;
-use super::source::Vault;
+use super::Vault;
+use crate::backup::packs::content_path;
 use packs::Decrypted;
 use quorate_planner::history::{Content, Data, Tree};
 use quorate_proto::v1::{Code, Problem};
