@@ -7,6 +7,7 @@ use super::tree::Folder;
 use crate::host::files;
 use crate::paths::Paths;
 use quorate_proto::v1::Code;
+use quorate_proto::volumes::is_uid;
 use quorate_volume::backup::Backup;
 use quorate_volume::writers::Writers;
 use std::time::{Duration, Instant};
@@ -18,7 +19,8 @@ const CACHE_KEPT: Duration = Duration::from_secs(40 * 24 * 3600);
 pub fn tidy_caches(paths: &Paths) -> Result<()> {
     for cache in files::readable_entries(&paths.backup_caches()) {
         let age = cache.metadata().and_then(|it| it.modified()).ok();
-        if age.and_then(|it| it.elapsed().ok()) > Some(CACHE_KEPT) {
+        let is_cache = is_uid(&cache.file_name().to_string_lossy());
+        if is_cache && age.and_then(|it| it.elapsed().ok()) > Some(CACHE_KEPT) {
             files::remove_tree(&cache.path())?;
         }
     }
