@@ -15,6 +15,9 @@ const OMITTED_BY_DEFAULT: &[&str] = &[
     "ArtifactRef.operator",
     "ArtifactRef.pushed",
     "ChangeClaims.recreate",
+    "ChangeClaims.grow",
+    "Claim.awaits_growth",
+    "Claim.shared",
     "Claim.definition",
     "ClusterConfig.containerd_version",
     "ClusterConfig.defaults",
@@ -53,15 +56,18 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             "quorate/v1/common.proto",
             "quorate/v1/volumes.proto",
             "quorate/v1/entrances.proto",
+            "quorate/v1/uninstall.proto",
             "quorate/v1/order.proto",
             "quorate/v1/result.proto",
             "quorate/v1/storage.proto",
+            "quorate/v1/workloads.proto",
             "quorate/v1/agent.proto",
             "quorate/v1/plan.proto",
             "quorate/v1/endpoint.proto",
             "quorate/v1/status.proto",
             "quorate/v1/access.proto",
             "quorate/v1/coordinators.proto",
+            "quorate/v1/notifications.proto",
             "quorate/v1/application.proto",
             "quorate/v1/operator.proto",
         ],
@@ -88,6 +94,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .boxed(".quorate.v1.AgentMessage.message.log_reply")
         .boxed(".quorate.v1.ArtifactRef.pushed")
         .boxed(".quorate.v1.CoordinatorMessage.message.delivery")
+        .boxed(".quorate.v1.LogQuery.container")
+        .boxed(".quorate.v1.LogQuery.workloads")
         .boxed(".quorate.v1.OrderResult.discovered_cluster")
         .boxed(".quorate.v1.OrderResult.discovered_node")
         .boxed(".quorate.v1.OrderResult.inventory")
@@ -113,11 +121,17 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             "quorate.v1.ExternalEtcd",
             "quorate.v1.Proxy",
             "quorate.v1.Registry",
+            "quorate.v1.SetNotificationsRequest",
             "quorate.v1.Chart",
             "quorate.v1.ConfigureApplicationRequest",
             "quorate.v1.HttpsAnswer",
+            "quorate.v1.GeneratedPassword",
+            "quorate.v1.ShowApplicationPasswordsResponse",
+            "quorate.v1.OutboundAnswer",
             "quorate.v1.CertificateFile",
             "quorate.v1.Restore",
+            "quorate.v1.CommandOutput",
+            "quorate.v1.RunApplicationCommandRequest",
             "quorate.v1.SetApplicationBackupsRequest",
             "quorate.v1.ImportSnapshotRequest",
             "quorate.v1.ImportSnapshotRequest.part",

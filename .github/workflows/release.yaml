@@ -20,7 +20,7 @@ jobs:
     env:
       ARCH: ${{ matrix.arch }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - name: Compare the tag with the version
@@ -31,9 +31,12 @@ jobs:
           apt-get install --yes debhelper lowdown lintian systemd gcc-aarch64-linux-gnu qemu-user
           rustup target add aarch64-unknown-linux-gnu
           git config --global --add safe.directory "$PWD"
+      - name: List the stale pins
+        run: packaging/pins
+        continue-on-error: true
       - run: packaging/build --arch "$ARCH" --out packages
       - run: packaging/check packages
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: ${{ matrix.arch }}
           path: packages
@@ -44,10 +47,10 @@ jobs:
     permissions:
       contents: write
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
       - run: sudo apt-get update && sudo apt-get install --yes apt-utils lintian
       - name: Sign the release
         env:

@@ -21,6 +21,7 @@ pub enum Task {
     ApplyChart,
     AwaitJob,
     AwaitPods,
+    EvictPods,
 }
 
 impl Task {
@@ -38,6 +39,7 @@ impl Task {
             Task::ApplyChart => ("applying the charts", ""),
             Task::AwaitJob => ("waiting for a migration or another job", ""),
             Task::AwaitPods => ("waiting for the components to be ready", "workloads"),
+            Task::EvictPods => ("evicting pods", ""),
         };
         Activity {
             task: task.to_owned(),

@@ -8,6 +8,7 @@ mod network;
 mod pod_security;
 mod preview;
 mod put_back;
+mod refusals;
 mod replaced_images;
 mod roll_out;
 mod traefik;

@@ -10,6 +10,7 @@ use crate::kubeadm::etcd_data_guard;
 use crate::link::enroll::{self, Options};
 use crate::orders::install::prepare_host;
 use crate::orders::snapshot::import;
+use crate::orders::uninstall;
 use crate::paths::Paths;
 use crate::state::identity::not_enrolled;
 use crate::traffic::{announcements, api_proxies, node_ports, returning_nodes};
@@ -18,7 +19,7 @@ use clap::{CommandFactory, Parser, Subcommand, ValueEnum};
 use nix::unistd::geteuid;
 use quorate_proto::environment::{self, Process};
 use quorate_proto::token::JoinToken;
-use quorate_proto::v1::{Code, Problem};
+use quorate_proto::v1::{Code, Problem, Uninstall};
 use std::io::{IsTerminal, Read};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -83,6 +84,21 @@ enum Command {
     GuardEtcd,
     /// Load kernel modules, set sysctls and disable swap, as the kubelet's unit does before it starts
     PrepareHost,
+    /// Remove quorate from a machine that `quorate uninstall` could not reach. That command prints the flags.
+    Uninstall {
+        /// ID of the cluster whose node is reset; a node of any other cluster keeps running
+        #[arg(long, value_name = "ID")]
+        cluster: Option<String>,
+        /// Directory with the cluster's volumes; can be repeated
+        #[arg(long, value_name = "DIRECTORY", requires = "cluster")]
+        volumes: Vec<String>,
+        /// Also delete the cluster's volumes and etcd snapshots
+        #[arg(long, requires = "cluster")]
+        delete_data: bool,
+        /// Also remove this machine's standby coordinator
+        #[arg(long)]
+        standby: bool,
+    },
     /// Run an accepted order (used by transient units)
     #[command(hide = true)]
     Execute { id: String },
@@ -148,6 +164,7 @@ fn reexec_as_root(command: &Command, root: &Path) -> Result<(), Problem> {
         | Command::Snapshot { .. }
         | Command::GuardEtcd
         | Command::PrepareHost
+        | Command::Uninstall { .. }
         | Command::Status { .. } => true,
         Command::Run
         | Command::Fence
@@ -195,6 +212,20 @@ fn dispatch(command: Command, paths: Paths) -> Result<ExitCode, Problem> {
         Command::Coordinator { addresses } => in_runtime(add_endpoints(&paths, &addresses))?,
         Command::Snapshot { file } => in_runtime(add_snapshot(&paths, &file))?,
         Command::PrepareHost => in_runtime(prepare_host::prepare_host(paths))?,
+        Command::Uninstall {
+            cluster,
+            volumes,
+            delete_data,
+            standby,
+        } => {
+            let order = Uninstall {
+                cluster_id: cluster.unwrap_or_default(),
+                volume_roots: volumes,
+                delete_data,
+                removes_coordinator: standby,
+            };
+            in_runtime(uninstall_here(paths, &order))?;
+        }
         Command::GuardEtcd => guard_etcd(&paths)?,
         Command::Status { output } => return show_status(&paths, output),
         Command::Version => println!("quorate-agent {}", env!("CARGO_PKG_VERSION")),
@@ -231,6 +262,23 @@ async fn add_snapshot(paths: &Paths, file: &Path) -> Result<(), Problem> {
         "after the agent has reported the snapshot, run: quorate cluster recover NAME --snapshot {}",
         info.id
     );
+    Ok(())
+}
+
+async fn uninstall_here(paths: Paths, order: &Uninstall) -> Result<(), Problem> {
+    let leftovers = Box::pin(uninstall::by_hand(paths, order)).await?;
+    println!("quorate is removed from this machine");
+    for leftover in leftovers {
+        let size = leftover
+            .bytes
+            .map(|bytes| format!(" ({} MiB)", bytes.div_ceil(1 << 20)));
+        let name = leftover.name.escape_debug();
+        println!(
+            "left: {name}{}: {}",
+            size.unwrap_or_default(),
+            leftover.what
+        );
+    }
     Ok(())
 }
 

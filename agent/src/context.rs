@@ -31,6 +31,27 @@ pub trait Artifacts: Send + Sync {
     }
 }
 
+/// Stands in for the coordinator, in a command that runs without an order.
+struct Standalone;
+
+impl Progress for Standalone {
+    fn line(&self, text: &str) {
+        println!("{text}");
+    }
+
+    fn activity(&self, _: Activity) {}
+}
+
+#[tonic::async_trait]
+impl Artifacts for Standalone {
+    async fn fetch(&self, _: &ArtifactRef) -> Result<PathBuf, Problem> {
+        Err(Problem::new(
+            Code::ArtifactFetch,
+            "only orders fetch artifacts",
+        ))
+    }
+}
+
 /// A [`Distribution`] that this agent supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Distro {
@@ -49,6 +70,18 @@ pub struct Context {
 }
 
 impl Context {
+    /// For a command of the agent, which prints its progress.
+    pub fn standalone(paths: Paths, limit: Duration) -> Self {
+        Context {
+            paths,
+            order: Arc::default(),
+            material: None,
+            progress: Arc::new(Standalone),
+            artifacts: Arc::new(Standalone),
+            deadline: Instant::now() + limit,
+        }
+    }
+
     /// Whether this node is a control plane whose etcd runs on other nodes.
     pub fn has_external_etcd(&self) -> bool {
         self.cluster().is_ok_and(|it| !it.etcd_servers.is_empty())

@@ -2,12 +2,14 @@
 
 pub mod claims;
 pub mod data;
+pub mod growth;
 pub mod held;
 pub mod hooks;
 pub mod jobs;
 pub mod objects;
 pub mod owners;
 pub mod rollouts;
+pub mod sizes;
 
 use std::time::Duration;
 

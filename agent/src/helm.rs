@@ -25,9 +25,10 @@ pub mod revisions;
 pub mod secrets;
 mod supervise;
 
-pub use commands::next_objects;
+pub use commands::next_content;
 pub use decide::Decision;
 pub use live::LiveCluster;
 pub use overrides::{Override, POST_RENDER, post_render};
+pub use reinstall::merge_patch;
 pub use release::Release;
 pub use revisions::Revisions;

@@ -20,3 +20,4 @@ pub mod services;
 pub mod slim;
 #[cfg(test)]
 pub mod testing;
+pub mod workloads;

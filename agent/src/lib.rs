@@ -40,6 +40,7 @@ mod fuzz_tests;
 pub mod haproxy;
 pub mod helm;
 pub mod host;
+pub mod host_ports;
 pub mod instance;
 pub mod isolation;
 pub mod keepalived;

@@ -7,6 +7,7 @@ mod certificates;
 pub mod check;
 pub mod claims;
 mod collect;
+mod command;
 mod coordinator;
 pub mod drill;
 mod entrances;
@@ -35,6 +36,7 @@ mod spread_dns;
 pub mod storage;
 #[cfg(test)]
 pub(crate) mod testing;
+pub mod uninstall;
 mod update;
 mod volumes;
 
@@ -82,6 +84,8 @@ async fn dispatch(context: &Context, action: &Action) -> Done {
         Action::StartCoordinator(_) => coordinator::start(context).await,
         Action::RenewContext(order) => coordinator::renew_context(&order.endpoints).await,
         Action::RemoveCoordinator(_) => coordinator::remove(context).await,
+        Action::Uninstall(order) => Box::pin(uninstall::run(context, order)).await,
+        Action::PurgeAgent(_) => uninstall::purge_agent().await,
         Action::Preflight(order) => {
             owned_files::notice_lost_unit(&context.paths)?;
             preflight::run(context, order).await
@@ -90,6 +94,7 @@ async fn dispatch(context: &Context, action: &Action) -> Done {
         Action::Install(order) => install::run(context, order).await,
         Action::Check(order) => check::run(context, order).await,
         Action::Collect(_) => Ok(collect::run(&context.paths).await),
+        Action::RunCommand(order) => command::run(context, order).await,
         Action::SurveyNetwork(_) => Ok(Outcome::done()),
         Action::StartTrial(order) => pod_network::start::run(context, order).await,
         Action::EndTrial(order) => pod_network::jobs::end(context, order).await,

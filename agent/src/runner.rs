@@ -54,7 +54,7 @@ pub struct Job {
 
 /// How a job ended.
 pub enum JobOutcome {
-    Finished(Box<OrderResult>, Option<JoinMaterial>),
+    Finished(Box<OrderResult>, Option<Box<JoinMaterial>>),
     /// It did not start, and so had no effect.
     NotStarted(Problem),
     /// It died without a result.

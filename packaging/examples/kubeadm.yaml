@@ -1,8 +1,11 @@
 # A cluster that survives the loss of any one of its three machines, and needs no separate load balancer.
-# Preview it with "quorate plan -f kubeadm.yaml". "man quorate-cluster-file" describes every field.
+# "man quorate-cluster-file" describes every field. Once the machines have enrolled, run these commands beside this file:
+#   curl -fLo cni.yaml https://github.com/flannel-io/flannel/releases/latest/download/kube-flannel.yml
+#   quorate artifacts pull -f kubeadm.yaml
+#   quorate apply -f kubeadm.yaml
 name: prod
 distribution: kubeadm
-version: v1.36.3
+version: v1.37.4
 # The address of the Kubernetes API. HAProxy needs its own port, because the API servers use 6443 on the same machines.
 endpoint: 10.0.0.100:8443
 
@@ -34,17 +37,6 @@ kubernetes:
     kind: KubeletConfiguration
     serializeImagePulls: false
     maxParallelImagePulls: 4
-  # Include a network add-on for the podSubnet above. Paths are relative to this file. For example, to use Flannel:
-  # curl -Lo cni.yaml https://github.com/flannel-io/flannel/releases/latest/download/kube-flannel.yml
+  # The first add-on is the pod network, which has to use the podSubnet above. Paths are relative to this file.
   addons:
     - cni.yaml
-
-# Packages that were not added as artifacts come from this source, then from the machines' own. Omit install in an air gap.
-# Set uri to the Kubernetes 1.36 apt repository or your mirror of it, and download Release.key from there. For its address,
-# see https://kubernetes.io/docs/setup/production-environment/tools/kubeadm/install-kubeadm/
-# The minor release in uri follows version.
-install:
-  apt:
-    uri: https://apt.example.org/kubernetes/v1.36/deb/
-    suite: /
-    key: Release.key

@@ -99,6 +99,8 @@ impl Action {
             // A check is needed most while another order is stuck.
             Action::Check(_) => Properties { kind: "check", read_only: true, queued: false, ..UNIT },
             Action::Collect(_) => Properties { kind: "collect", read_only: true, queued: false, ..UNIT },
+            // The runner never starts an order of the daemon's own process a second time.
+            Action::RunCommand(_) => Properties { kind: "run-command", ..CALL },
             Action::SurveyNetwork(_) => Properties { kind: "survey-network", read_only: true, queued: false, ..UNIT },
             // A list of all pods would stay in the daemon's heap.
             Action::StartTrial(_) => Properties { kind: "start-trial", needs_kubernetes: true, queued: false, ..UNIT },
@@ -131,6 +133,8 @@ impl Action {
             Action::StartCoordinator(_) => Properties { kind: "start-coordinator", ..UNIT },
             Action::RenewContext(_) => Properties { kind: "renew-context", ..UNIT },
             Action::RemoveCoordinator(_) => Properties { kind: "remove-coordinator", ..UNIT },
+            Action::Uninstall(_) => Properties { kind: "uninstall", ..UNIT },
+            Action::PurgeAgent(_) => Properties { kind: "purge-agent", ..UNIT },
             Action::TaintNode(_) => Properties { kind: "taint-node", needs_kubernetes: true, ..CALL },
             Action::UntaintNode(_) => Properties { kind: "untaint-node", needs_kubernetes: true, ..CALL },
             Action::StopNode(_) => Properties { kind: "stop-node", ..UNIT },

@@ -130,8 +130,11 @@ fn debug_output_omits_secrets() {
 /// A field whose name suggests a secret must be in a message that `redacted` covers, or be listed here with a reason.
 #[test]
 fn a_new_secret_field_needs_redaction() {
-    const REDACTED: [&str; 10] = [
+    const REDACTED: &[&str] = &[
+        "GeneratedPassword",
         "HttpsAnswer",
+        "OutboundAnswer",
+        "SetNotificationsRequest",
         "SetApplicationBackupsRequest",
         "Chart",
         "ExternalEtcd",
@@ -142,7 +145,8 @@ fn a_new_secret_field_needs_redaction() {
         "EnrollRequest",
         "CreateTokenResponse",
     ];
-    const NO_SECRET: [(&str, &str); 4] = [
+    const NO_SECRET: [(&str, &str); 5] = [
+        ("MissingSecret", "secret"),       // its name
         ("ApplicationForm", "secrets"),    // their paths
         ("ClusterConfig", "token_ttl"),    // a length of time
         ("AptSource", "key_pem"),          // a public key

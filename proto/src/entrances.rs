@@ -1,5 +1,7 @@
 //! The names by which Services, Ingresses and charts refer to quorate's load balancers and to its HTTPS certificate.
 
+/// The subject of the finding `Entrance` for the link of a vendor's application.
+pub const LINK: &str = "link";
 /// The `loadBalancerClass` of a Service that is for quorate, whatever else gives addresses to Services.
 pub const SERVICE_CLASS: &str = "quorate.dev/haproxy";
 /// With the value `true`, the load balancers begin each connection with the visitor's address, in version 2 of the PROXY protocol.

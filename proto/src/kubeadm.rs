@@ -6,6 +6,7 @@
 
 pub mod documents;
 pub mod encryption;
+pub mod eviction;
 pub mod guard;
 pub mod kubelet_names;
 pub mod ours;

@@ -37,6 +37,7 @@ mod check_name;
 pub mod cidr;
 mod code;
 pub mod codec;
+pub mod commands;
 pub mod coordinators;
 pub mod debian;
 pub mod entrances;
@@ -70,6 +71,7 @@ pub mod sync;
 pub mod token;
 pub mod volumes;
 pub mod withheld;
+mod workloads;
 pub mod yaml;
 
 /// The compiled descriptor of [`v1`], for tests that walk every method.

@@ -3,6 +3,9 @@
 mod forms;
 #[cfg(test)]
 mod tests;
+mod values;
+
+pub use values::{Found, find_in_values, is_ordinary, names_secret, normalized};
 
 use crate::v1::{Manifest, OrderResult, Problem};
 use forms::Words;
@@ -50,6 +53,9 @@ impl Secrets {
             self.escapable.extend(Words::of(line));
         }
         self.declared.remove("");
+        if let Some(float) = forms::as_float(secret) {
+            self.declare(&float);
+        }
     }
 
     pub fn declare_all(&mut self, secrets: impl IntoIterator<Item = impl AsRef<str>>) {
@@ -58,11 +64,30 @@ impl Secrets {
         }
     }
 
-    /// Adds a value that is probably no secret. It stays where it is part of a longer name, such as that of a pod.
+    /// Adds a value that may be a secret. It stays where it is part of a longer name, such as that of a pod.
     pub fn suspect(&mut self, value: &str) {
         self.suspected.extend(forms::quoted(value));
         self.suspected.extend(forms::encoded(value));
         self.suspected.remove("");
+        if let Some(float) = forms::as_float(value) {
+            self.suspect(&float);
+        }
+    }
+
+    pub fn add(&mut self, found: &Found) {
+        match found {
+            Found::Secret(text) => self.declare(text),
+            Found::Suspect(text) => self.suspect(text),
+        }
+    }
+
+    /// Adds those of a chart's values that are or may be secret, except the texts that are shown anyway.
+    pub fn add_values(&mut self, values: &serde_json::Value, is_shown: impl Fn(&str) -> bool) {
+        for found in find_in_values(values) {
+            if !is_shown(found.text()) {
+                self.add(&found);
+            }
+        }
     }
 
     pub fn is_empty(&self) -> bool {
@@ -125,7 +150,10 @@ impl Secrets {
         for mark in marks.into_iter().flatten() {
             let before = &text[..mark.start];
             let after = &text[mark.end..];
-            for form in &self.declared {
+            // Masks are so common that a part of a mere suspect would often stand beside one by chance.
+            let is_cut = &text[mark.clone()] != MASK;
+            let suspected = is_cut.then_some(&self.suspected).into_iter().flatten();
+            for form in self.declared.iter().chain(suspected) {
                 let halves = || form.char_indices().map(|(at, _)| form.split_at(at));
                 let head = halves().rfind(|(head, _)| before.ends_with(head));
                 let tail = halves().find(|(_, tail)| after.starts_with(tail));
@@ -162,7 +190,10 @@ fn is_in_names(letter: char) -> bool {
 }
 
 fn is_part_of_name(text: &str, found: &Range<usize>) -> bool {
-    text[..found.start].ends_with(is_in_names) || text[found.end..].starts_with(is_in_names)
+    let before = &text[..found.start];
+    // The letter of an escape, as in a text that is printed as JSON, belongs to no name.
+    let follows_escape = [r"\n", r"\r", r"\t"].iter().any(|it| before.ends_with(it));
+    (before.ends_with(is_in_names) && !follows_escape) || text[found.end..].starts_with(is_in_names)
 }
 
 /// Whether it is neither punctuation, nor part of a name or an address, nor a word or a count in the middle of a sentence.

@@ -40,6 +40,10 @@ pub enum Part {
     Dns,
     /// What a pod does with the parts above.
     PodCalls,
+    /// The link of a vendor's application answers.
+    Link,
+    /// Snapshots and restore points are taken in time.
+    Backups,
     Settled,
     /// Whether a check could be judged at all.
     Known,
@@ -76,6 +80,8 @@ impl Part {
             PodNetwork => &[Node, Objects, Kernel, Workload],
             Dns => &[Quorum, Node, Objects, NetworkPlugin, Scheduling, PodStart, PodNetwork, ServiceProxy],
             PodCalls => &[Node, Objects, Kernel, PodNetwork, ServiceProxy, Dns],
+            Link => &[Agent, Quorum, BalancerService, Balancer, Node, Pressure, Objects, Workload, PodNetwork, ServiceProxy],
+            Backups => &[Quorum],
             Settled => &[Agent, EtcdMember, Quorum, BalancerService, Balancer],
             Known => &[Agent, Host, Kubelet, Quorum, ApiServer, Node, Pressure, Objects, Settings, NetworkPlugin, Scheduling, PodStart],
         }

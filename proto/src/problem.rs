@@ -5,7 +5,7 @@ use std::fmt;
 
 /// What a finding has in place of the log of a chart's pod.
 pub const LOG_WITHHELD: &str =
-    "its log may have the chart's secret values; read it with kubectl logs";
+    "its log is not quoted here, because it may have the chart's secret values";
 /// The prefix of a progress line that is shown even without `--verbose`.
 pub const WARNING: &str = "warning: ";
 

@@ -2,10 +2,11 @@
 
 use crate::v1::snapshot_part::Part;
 use crate::v1::{
-    AptSource, CertificateFile, Chart, ConfigureApplicationRequest, CreateTokenResponse, Delivery,
-    EnrollRequest, ExportClusterResponse, ExternalEtcd, FileChunk, FlagFile, HttpsAnswer,
-    JoinMaterial, OpenConsoleResponse, OrderDone, Proxy, Registry, Restore,
-    SetApplicationBackupsRequest, SnapshotPart, Withheld,
+    AptSource, CertificateFile, Chart, CommandOutput, ConfigureApplicationRequest,
+    CreateTokenResponse, Delivery, EnrollRequest, ExportClusterResponse, ExternalEtcd, FileChunk,
+    FlagFile, GeneratedPassword, HttpsAnswer, JoinMaterial, OpenConsoleResponse, OrderDone, Proxy,
+    Registry, Restore, RunApplicationCommandRequest, SetApplicationBackupsRequest,
+    SetNotificationsRequest, ShowApplicationPasswordsResponse, SnapshotPart, Withheld,
 };
 use std::fmt;
 
@@ -23,16 +24,21 @@ redacted!(
     AptSource,
     CertificateFile,
     Chart,
+    CommandOutput,
     ConfigureApplicationRequest,
     ExportClusterResponse,
     ExternalEtcd,
     FlagFile,
+    GeneratedPassword,
+    ShowApplicationPasswordsResponse,
     HttpsAnswer,
     OpenConsoleResponse,
     Proxy,
     Registry,
     Restore,
+    RunApplicationCommandRequest,
     SetApplicationBackupsRequest,
+    SetNotificationsRequest,
     Withheld
 );
 

@@ -1,8 +1,69 @@
-//! Checks that `docs/json.md` and the enums have the same values. The page thereby also pins their spelling.
+//! Keeps the manual's reference in line with the enums. The committed pages thereby also pin the spelling of every value.
+//!
+//! The tables of error codes, checks and cures are generated from the variants' comments. The states in `docs/json.md` are only compared.
 
 use crate::v1::*;
 use std::collections::BTreeSet;
-use strum::VariantNames;
+use std::fs;
+use std::path::Path;
+use strum::{EnumMessage, IntoEnumIterator, VariantNames};
+
+/// If this environment variable is set, the test rewrites the generated tables instead of comparing them.
+const REWRITE: &str = "QUORATE_WRITE_DOCS";
+
+fn row(name: &str, comment: &str) -> String {
+    let comment = comment.trim_end().replace('\n', " ");
+    match comment.split_once(" Subject: ") {
+        Some((description, subject)) => format!("| `{name}-{subject}` | {description} |\n"),
+        None => format!("| `{name}` | {comment} |\n"),
+    }
+}
+
+/// One row for each variant, in the order of their declaration.
+fn rows<T: EnumMessage + IntoEnumIterator + VariantNames>() -> String {
+    let mut rows = String::new();
+    for (name, variant) in T::VARIANTS.iter().zip(T::iter()) {
+        let Some(comment) = variant.get_documentation() else {
+            panic!("`{name}` needs a doc comment, which becomes its description in the manual");
+        };
+        rows.push_str(&row(name, comment));
+    }
+    rows
+}
+
+/// Replaces the rows of the table whose first column has this title.
+fn with_rows(page: &str, title: &str, rows: &str) -> String {
+    let header = format!("| {title} | Description |\n|---|---|\n");
+    let (before, table) = page.split_once(&header).expect(title);
+    let lines = table.split_inclusive('\n');
+    let after: String = lines.skip_while(|it| it.starts_with('|')).collect();
+    format!("{before}{header}{rows}{after}")
+}
+
+#[test]
+fn the_generated_tables_are_up_to_date() {
+    let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs");
+    for (file, title, rows) in [
+        ("error-codes.md", "Code", rows::<Code>()),
+        ("checks.md", "Name", rows::<CheckName>()),
+        ("checks.md", "Cure", rows::<RepairKind>()),
+    ] {
+        let path = docs.join(file);
+        let committed = fs::read_to_string(&path).expect(file);
+        let generated = with_rows(&committed, title, &rows);
+        if std::env::var_os(REWRITE).is_some() {
+            fs::write(&path, &generated).expect(file);
+            continue;
+        }
+        let mut lines = committed.lines().zip(generated.lines());
+        let difference = lines.find(|(old, new)| old != new);
+        assert!(
+            committed == generated,
+            "docs/{file} differs from the comments of its enum, first at {difference:?}. \
+             To rewrite it, run `{REWRITE}=1 cargo test -p quorate-proto --lib reference`."
+        );
+    }
+}
 
 /// The values in the first column of the table whose header follows `start`.
 fn table(start: &str) -> Vec<&'static str> {
@@ -17,9 +78,7 @@ fn table(start: &str) -> Vec<&'static str> {
 }
 
 #[test]
-fn the_page_lists_every_value_and_no_other() {
-    let without_subject = |name: &'static str| name.split_once('-').map_or(name, |it| it.0);
-    let checks = table("## Check names").into_iter().map(without_subject);
+fn the_page_lists_every_state_and_no_other() {
     for (listed, values) in [
         (table("## Health"), Health::VARIANTS),
         (table("An operation's `state`"), OperationState::VARIANTS),
@@ -36,14 +95,14 @@ fn the_page_lists_every_value_and_no_other() {
             table("An application's `state`"),
             crate::v1::ApplicationState::VARIANTS,
         ),
+        (table("A workload's `state`"), WorkloadState::VARIANTS),
+        (table("A container's `state`"), RunState::VARIANTS),
+        (table("An argument's `kind`"), ArgumentKind::VARIANTS),
         (table("A volume's `state`"), VolumeState::VARIANTS),
         (
             table("Kept data's `reason`"),
             crate::v1::KeptReason::VARIANTS,
         ),
-        (table("### Cures"), RepairKind::VARIANTS),
-        (checks.collect(), CheckName::VARIANTS),
-        (table("## Error codes"), Code::VARIANTS),
     ] {
         let listed = BTreeSet::from_iter(listed);
         let values = BTreeSet::from_iter(values.iter().copied());

@@ -33,8 +33,8 @@ const KUBERNETES: [Release; 8] = [
     Release { minor: Minor(1, 34), support_ends: Date(2026, 10, 27), etcd: Minor(3, 6), containerd: &[(1, 6, 39), (1, 7, 28), (2, 0, 6), (2, 1, 3)] },
     Release { minor: Minor(1, 35), support_ends: Date(2027, 2, 28), etcd: Minor(3, 6), containerd: &[(1, 7, 28), (2, 1, 5)] },
     Release { minor: Minor(1, 36), support_ends: Date(2027, 6, 28), etcd: Minor(3, 6), containerd: &[(2, 2, 0)] },
-    Release { minor: Minor(1, 37), support_ends: Date(2027, 10, 28), etcd: Minor(3, 7), containerd: &[(2, 2, 0)] },
-    Release { minor: Minor(1, 38), support_ends: Date(2028, 2, 28), etcd: Minor(3, 7), containerd: &[(2, 2, 0)] },
+    Release { minor: Minor(1, 37), support_ends: Date(2027, 10, 28), etcd: Minor(3, 7), containerd: &[(2, 3, 0)] },
+    Release { minor: Minor(1, 38), support_ends: Date(2028, 2, 28), etcd: Minor(3, 7), containerd: &[(2, 3, 0)] },
 ];
 
 /// What every member must run before the first one is upgraded to the next minor release of etcd.
@@ -59,7 +59,7 @@ pub const CGROUP_V2_ONLY: Minor = Minor(1, 35);
 /// From this release on, kubeadm sets kube-proxy's mode to iptables if it is empty, because the default is going to change.
 pub const PROXY_MODE_PINNED: Minor = Minor(1, 37);
 /// From this release on, the kubelet and kubeadm are announced to need a CRI call that containerd 1 lacks.
-pub const CONTAINERD_2_ONLY: Minor = Minor(1, 38);
+pub const CONTAINERD_2_ONLY: Minor = Minor(1, 39);
 /// The releases of Debian whose own containerd is version 1.
 const WITH_CONTAINERD_1: [&str; 2] = ["debian-12", "debian-13"];
 /// The Debian revision of the packages that quorate makes of containerd's and runc's own releases.
@@ -333,7 +333,9 @@ mod tests {
             (35, (2, 0, 7), Some((2, 1, 5))),
             (35, (2, 2, 1), None),
             (36, (1, 7, 30), Some((2, 2, 0))),
-            (99, (2, 1, 9), Some((2, 2, 0))),
+            (36, (2, 2, 1), None),
+            (37, (2, 2, 1), Some((2, 3, 0))),
+            (99, (2, 1, 9), Some((2, 3, 0))),
             (99, (3, 0, 0), None),
         ] {
             assert_eq!(containerd_needed(Minor(1, kubernetes), installed), needed);
@@ -341,8 +343,8 @@ mod tests {
     }
 
     #[test]
-    fn debians_containerd_is_too_old_from_1_36_and_refused_from_1_38() {
-        let minors = [35, 36, 37, 38].map(|minor| Minor(1, minor));
+    fn debians_containerd_is_too_old_from_1_36_and_refused_from_1_39() {
+        let minors = [35, 36, 38, 39].map(|minor| Minor(1, minor));
         let lacks = |system| minors.map(|minor| lacks_containerd(system, minor));
         assert_eq!(lacks("debian-13"), [false, true, true, true]);
         assert_eq!(lacks("ubuntu-26.04"), [false; 4]);

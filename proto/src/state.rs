@@ -184,10 +184,76 @@ pub enum ApplicationState {
     Installing,
     Updating,
     RollingBack,
+    Restoring,
     Ready,
     Degraded,
     Unknown,
     Failed,
+}
+
+/// The state of a workload of that application, or of one of its pods.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Display, EnumString, VariantNames)]
+#[strum(serialize_all = "kebab-case")]
+pub enum WorkloadState {
+    Ready,
+    Starting,
+    Degraded,
+    /// It is scaled to zero or suspended, or the pod is being deleted.
+    Stopped,
+    /// A Job has not finished yet.
+    Running,
+    Completed,
+    Failed,
+    /// A CronJob waits for its next run.
+    Scheduled,
+    Unknown,
+}
+
+/// The state of a container in such a pod.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Display, EnumString, VariantNames)]
+#[strum(serialize_all = "kebab-case")]
+pub enum RunState {
+    Waiting,
+    Running,
+    Exited,
+    Unknown,
+}
+
+/// What a change of that application does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Display, EnumString, VariantNames)]
+#[strum(serialize_all = "kebab-case")]
+pub enum ApplicationChangeKind {
+    Install,
+    Update,
+    /// The version stays, and the settings, the licence or the host name change.
+    Settings,
+    HighAvailability,
+}
+
+/// What has become of a change of that application.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Display, EnumString, VariantNames)]
+#[strum(serialize_all = "kebab-case")]
+pub enum ApplicationChangeOutcome {
+    Running,
+    Succeeded,
+    Failed,
+    /// It has failed, and what ran before has been put back.
+    RolledBack,
+}
+
+/// What an argument of one of that application's commands takes.
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, Display, EnumString, VariantNames, Deserialize,
+)]
+#[strum(serialize_all = "kebab-case")]
+#[serde(rename_all = "kebab-case")]
+pub enum ArgumentKind {
+    #[default]
+    Text,
+    Integer,
+    Boolean,
+    Choice,
+    Secret,
 }
 
 /// The state of a step in a change of that application.

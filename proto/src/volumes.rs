@@ -1,4 +1,4 @@
-//! The names of quorate's storage class and of the directories that hold its volumes.
+//! The names of quorate's storage class and of the directories that hold its volumes, and the sizes of claims.
 
 use crate::v1::{Code, Problem};
 use ulid::Ulid;
@@ -66,6 +66,32 @@ pub fn is_fatal(problem: &Problem) -> bool {
     problem.code == Code::VolumeMissing || problem.code == Code::VolumeFull
 }
 
+/// The amount of a Kubernetes quantity, rounded up. It is 0 for any other text.
+pub fn bytes(quantity: &str) -> u64 {
+    let number = quantity.trim_end_matches(char::is_alphabetic);
+    let power = |prefixes: &str, prefix: &str| Some(prefixes.find(prefix)? as i32 + 1);
+    let factor = match &quantity[number.len()..] {
+        "" => Some(1.0),
+        "m" => Some(0.001),
+        unit => match unit.strip_suffix('i') {
+            Some(prefix) => power("KMGTPE", prefix).map(|power| 1024_f64.powi(power)),
+            None => power("kMGTPE", unit).map(|power| 1000_f64.powi(power)),
+        },
+    };
+    let amount = number.parse::<f64>().ok().zip(factor);
+    amount.map_or(0, |(number, factor)| (number * factor).ceil() as u64)
+}
+
+/// The quantity with the largest unit that states this amount exactly.
+pub fn quantity(amount: u64) -> String {
+    let units = ["Ti", "T", "Gi", "G", "Mi", "M", "Ki", "k"].into_iter();
+    let mut units = units.map(|unit| (unit, bytes(&format!("1{unit}"))));
+    match units.find(|(_, factor)| amount.is_multiple_of(*factor)) {
+        Some((unit, factor)) => format!("{}{unit}", amount / factor),
+        None => amount.to_string(),
+    }
+}
+
 fn is_ulid(text: &str) -> bool {
     Ulid::from_string(text).is_ok()
 }
@@ -94,6 +120,18 @@ mod tests {
             };
             assert_eq!(DirectoryPath::parse(&made.to_string()), Some(made));
         }
+    }
+
+    #[test]
+    fn reads_quantities() {
+        let read = ["1536Mi", "2G", "1e3", "1500m", "12", "", "1X"].map(bytes);
+        assert_eq!(read, [1536 << 20, 2_000_000_000, 1000, 2, 12, 0, 0]);
+    }
+
+    #[test]
+    fn writes_quantities() {
+        let written = [1536 << 20, 20 << 30, 2_000_000_000, 1001].map(quantity);
+        assert_eq!(written, ["1536Mi", "20Gi", "2G", "1001"]);
     }
 
     #[test]

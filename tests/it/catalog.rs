@@ -12,16 +12,18 @@ use quorate_tests::runner::Test;
 pub fn tests() -> Vec<Test> {
     catalog! {
         Full,     10, 2, cloud_server::joins_by_cloud_init_and_reboots_with_swap_in_fstab;
-        Ci,        4, 2, one_control_plane::adoption::a_plain_cluster_is_adopted_and_outlives_its_coordinator;
+        Ci,        4, 3, one_control_plane::adoption::a_plain_cluster_is_adopted_and_outlives_its_coordinator;
         Ci,        5, 2, one_control_plane::installer::an_application_is_installed_updated_and_rolled_back;
         Full,     20, 3, one_control_plane::restore_points::a_restore_brings_the_right_data;
         Released,  6, 2, one_control_plane::restore_points::a_site_of_an_earlier_release_is_restored;
         Full,     10, 2, one_control_plane::installer::migrations::no_migration_is_interrupted_unasked;
         Full,     15, 2, one_control_plane::safe_defaults::an_application_is_safe_by_default;
+        Full,     45, 2, one_control_plane::day_two::an_application_is_run_without_kubectl;
         Full,     20, 2, one_control_plane::keys::the_keys_of_an_adopted_cluster_are_rotated_in_spite_of_faults;
         Full,      4, 1, etcd::formation::three_then_five_behind_a_load_balancer;
         Full,      3, 1, etcd::coordinators::an_external_etcd_holds_the_state;
         Full,      3, 1, etcd::coordinators::coordinators_are_replaced_and_removed_down_to_one;
+        Full,      3, 1, etcd::coordinators::an_uninstall_removes_the_standbys_and_the_data;
         Ci,        3, 1, etcd::coordinators::standbys_take_over_and_one_survivor_recovers;
         Ci,        2, 1, etcd::backups::a_cluster_and_its_coordinator_return_from_a_bucket;
         Ci,        2, 1, etcd::coordinator::a_coordinator_moves_while_the_old_one_runs;
@@ -90,7 +92,8 @@ pub fn tests() -> Vec<Test> {
         Full,     25, 3, three_control_planes::keys::a_running_cluster_is_secured_and_all_keys_are_rotated;
         Full,      9, 3, three_control_planes::lifecycle::a_restore_runs_no_pod_twice_and_replacements_keep_a_coordinator;
         Ci,       14, 3, three_control_planes::lifecycle::a_cluster_through_its_life;
-        Ci,       10, 3, three_control_planes::quick_start::the_quick_start_word_for_word;
+        Full,      4, 3, three_control_planes::notifications::a_new_leader_repeats_nothing;
+        Full,     10, 3, three_control_planes::quick_start::the_quick_start_word_for_word;
         Full,      4, 3, three_control_planes::registry::images_are_pushed_and_always_pulled;
         Released,  7, 3, three_control_planes::released::one_command_upgrades_quorate;
         Released,  5, 3, three_control_planes::released::the_installed_command_line_upgrades_quorate;

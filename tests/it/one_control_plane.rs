@@ -6,6 +6,7 @@ pub mod bring_up;
 pub mod closed_network;
 pub mod cloud_controller;
 pub mod console;
+pub mod day_two;
 pub mod fresh_machines;
 pub mod incremental;
 pub mod installer;

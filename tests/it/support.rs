@@ -19,4 +19,5 @@ pub mod timing;
 pub mod traffic;
 pub mod updates;
 pub mod vendor;
+pub mod webhook;
 pub mod wiki;

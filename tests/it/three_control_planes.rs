@@ -14,6 +14,7 @@ pub mod host_changes;
 pub mod installer;
 pub mod keys;
 pub mod lifecycle;
+pub mod notifications;
 pub mod quick_start;
 pub mod registry;
 pub mod released;

@@ -117,6 +117,11 @@ impl<'a> Changed<'a> {
         })
     }
 
+    pub fn includes(&self, workload: &Workload) -> bool {
+        let mut addons = self.addons.iter();
+        addons.any(|addon| addon.workloads.contains(workload))
+    }
+
     /// The workloads that the custom resources own and that were not known yet.
     pub async fn new_workloads(&mut self, client: &Client) -> Result<Vec<Workload>, Problem> {
         let mut found = Vec::new();
@@ -217,8 +222,7 @@ impl<'a> Changed<'a> {
         lost: &[&str],
     ) -> Result<Option<Problem>, Problem> {
         for (workload, rollout) in seen {
-            let mut addons = self.addons.iter();
-            if addons.any(|addon| addon.workloads.contains(workload))
+            if self.includes(workload)
                 && self
                     .images
                     .restart_if_outdated(client, workload, rollout, lost)

@@ -2,7 +2,7 @@
 
 use super::changed::ChangedAddon;
 use super::{pod_security, roll_out, traefik};
-use crate::deployed::{held, objects};
+use crate::deployed::{growth, held, objects};
 use crate::helm::LiveCluster;
 use crate::helm::cluster::Cluster;
 use crate::kubeadm::address_pins::AddressPins;
@@ -25,7 +25,7 @@ pub trait AddonCluster: Cluster {
     /// Fails if the add-ons would overwrite what someone else has installed.
     async fn admit(&self, addons: &[Manifest]) -> Result<(), Problem>;
 
-    /// Gives the namespaces their Pod Security levels. Returns which pod networks get the nodes' addresses.
+    /// Finishes the replacement of StatefulSets, and gives the namespaces their Pod Security levels. Returns which pod networks get the nodes' addresses.
     async fn prepare(&self, addons: &[Manifest]) -> Result<AddressPins, Problem>;
 
     /// Gives the addresses and the Pod Security level to those `objects` of an add-on that exist.
@@ -76,6 +76,7 @@ impl AddonCluster for LiveCluster<'_> {
     }
 
     async fn prepare(&self, addons: &[Manifest]) -> Result<AddressPins, Problem> {
+        growth::finish_interrupted(self.context, &self.client).await?;
         let pins = AddressPins::read(&self.client, self.context).await?;
         pod_security::label_namespaces(&self.client, addons, true).await?;
         Ok(pins)

@@ -1,12 +1,14 @@
-//! Says what an upgrade of each chart would delete, and changes nothing.
+//! Says what an upgrade of each chart would delete or resize and what would be refused, and changes nothing.
 
+use super::cluster::AddonCluster;
+use super::refusals;
 use crate::context::{Context, Done, Outcome, malformed};
-use crate::deployed::data;
 use crate::deployed::objects::{self, Locator};
-use crate::helm::{self, LiveCluster, Release};
+use crate::deployed::{data, sizes};
+use crate::helm::{self, Decision, LiveCluster, Release};
 use crate::kubeadm::ownership;
 use crate::kubernetes::prelude::*;
-use quorate_proto::v1::{Chart, ChartPreview, DroppedObject, PreviewCharts, Problem};
+use quorate_proto::v1::{Chart, ChartPreview, ClaimSize, DroppedObject, PreviewCharts, Problem};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -16,6 +18,7 @@ pub async fn preview(context: &Context, action: &PreviewCharts) -> Done {
     let addons = addons.ok_or_else(|| malformed("the order has no add-ons"))?;
     let cluster = LiveCluster::new(context)?;
     let client = &cluster.client;
+    let records = cluster.records().await?;
     let mut previews = Vec::new();
     for manifest in &addons.manifests {
         let Some(chart) = &manifest.chart else {
@@ -26,17 +29,49 @@ pub async fn preview(context: &Context, action: &PreviewCharts) -> Done {
         if installed.is_empty() {
             continue;
         }
-        let next = Box::pin(helm::next_objects(client, &release.wanted, &installed)).await?;
-        previews.push(ChartPreview {
+        let mut preview = ChartPreview {
             release: manifest.name.clone(),
-            rendered: next.is_some(),
-            dropped: match next {
-                Some(next) => dropped(client, chart, installed, &next).await?,
-                None => Vec::new(),
-            },
-        });
+            ..ChartPreview::default()
+        };
+        let next = Box::pin(helm::next_content(client, &release.wanted, &installed)).await?;
+        if let Some(next) = next {
+            preview.approximate = next.is_approximate;
+            let next = next.content;
+            let record = records.iter().find(|it| it.name == manifest.name);
+            let record = record.cloned().unwrap_or_default();
+            let decision = release.decide(&record).await?;
+            preview.upgrades = matches!(decision, Decision::Upgrade | Decision::Abandon(_));
+            if preview.upgrades {
+                preview.refused = Box::pin(refusals::find(client, &installed, &next)).await?;
+            }
+            preview.sizes = other_sizes(client, &next.objects).await?;
+            preview.dropped = dropped(client, chart, installed, &next.objects).await?;
+            preview.rendered = true;
+        }
+        previews.push(preview);
     }
     Ok(Outcome::with(|result| result.previews = previews))
+}
+
+async fn other_sizes(client: &Client, next: &[Value]) -> Result<Vec<ClaimSize>, Problem> {
+    let mut locator = Locator::default();
+    let mut all = Vec::new();
+    for object in next.iter().filter(|object| sizes::has_sizes(object)) {
+        if let Some(place) = locator.locate(client, object).await?
+            && let Some(live) = place.find().await?
+        {
+            all.extend(
+                sizes::resizes(&live.data, object)
+                    .iter()
+                    .map(|it| ClaimSize {
+                        name: it.subject(&place.name),
+                        live_bytes: it.live_bytes(),
+                        wanted_bytes: it.wanted_bytes(),
+                    }),
+            );
+        }
+    }
+    Ok(all)
 }
 
 /// The `installed` objects that still exist and that `next` lacks.

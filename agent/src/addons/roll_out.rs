@@ -1,6 +1,7 @@
 //! Applies files with kubectl, and waits until their workloads have rolled out.
 
 use super::changed::{Changed, ChangedAddon};
+use super::traefik;
 use super::waiter::AddonWaiter;
 use crate::context::Context;
 use crate::deployed::POLL;
@@ -53,6 +54,7 @@ pub async fn roll_out(
     let mut end = deadline();
     let changed = Changed::new(context, changed, timeout)?;
     let mut wait = AddonWaiter::new(context, action.nodes as usize, addons, changed, timeout)?;
+    wait.has_traefik = traefik::is_among(&action.manifests);
     let mut deferred = apply(context, files).await?;
     wait.replace_failing().await?;
     let mut said = String::new();

@@ -6,11 +6,16 @@ use super::roll_out::parse;
 use super::waiter::{AddonWaiter, DNS_GRACE, Phase};
 use super::*;
 use crate::host::tool::Output;
+use crate::kubernetes::health::addons::record_addons;
 use crate::kubernetes::health::dns;
-use crate::kubernetes::health::fixtures::{crashing, put_workload, running, waiting};
-use crate::kubernetes::health::workload::Controller;
+use crate::kubernetes::health::findings::check_cluster_and_addons;
+use crate::kubernetes::health::fixtures::{ago, crashing, pod, put_workload, running, waiting};
+use crate::kubernetes::health::pod::PodHealth;
+use crate::kubernetes::health::workload::{Controller, Rollout};
 use crate::kubernetes::testing::{FakeApi, object};
 use crate::orders::testing::{context_at, recording_at, with_programs};
+use jiff::Timestamp;
+use quorate_proto::v1::Severity;
 use serde_json::json;
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -230,4 +235,73 @@ async fn an_unchanged_addon_that_is_unwell_holds_no_later_one_back() {
         let (_, files, _) = installed(&api, &[yaml, "kind: Service"], &[], 0).await;
         assert_eq!(files.len(), applied);
     }
+}
+
+fn pending_pod(seconds: i64) -> Value {
+    let refusal = json!({"type": "PodScheduled", "status": "False", "message": "Insufficient cpu"});
+    json!({
+        "metadata": {"name": "pending", "uid": "pending", "creationTimestamp": ago(seconds)},
+        "status": {"conditions": [refusal]},
+    })
+}
+
+#[test]
+fn only_a_traefik_that_lacks_nothing_but_nodes_is_excused() {
+    let ready = || pod("ready", running(60));
+    let crashes = || pod("crashes", crashing(2));
+    let creating = || pod("creating", waiting("ContainerCreating"));
+    // The last value says whether it is excused if it is unchanged, and if it is changed.
+    for (pods, lost, expected) in [
+        (vec![ready(), pending_pod(600)], "other", [true, true]),
+        (vec![ready(), pending_pod(5)], "other", [true, false]),
+        (vec![pending_pod(600)], "other", [true, false]),
+        (vec![creating()], "n1", [true, false]),
+        (vec![creating()], "other", [false, false]),
+        (vec![crashes(), pending_pod(600)], "other", [false, false]),
+        (vec![ready()], "other", [false, false]),
+    ] {
+        let read = |pod: &Value| PodHealth::read(&object(pod.clone()), Timestamp::now());
+        let rollout = Rollout {
+            newest: 1,
+            pods: pods.iter().filter_map(read).collect(),
+            ..Rollout::default()
+        };
+        let excused = [false, true].map(|it| traefik::is_excused(&rollout, &[lost], it));
+        assert_eq!(excused, expected, "{pods:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_pending_pod_of_traefik_is_a_warning_and_holds_no_apply_up() {
+    let api = FakeApi::start().await;
+    let own = Workload::traefik();
+    let deployment = json!({
+        "metadata": {"name": "traefik"},
+        "spec": {"replicas": 1, "selector": {"matchLabels": {"app": "traefik"}}},
+        "status": {"replicas": 2, "updatedReplicas": 1, "availableReplicas": 1},
+    });
+    api.put(&own.path(), deployment);
+    let pods = json!({"items": [pod("ready", running(60)), pending_pod(600)]});
+    let list = "/api/v1/namespaces/traefik/pods?labelSelector=app%3Dtraefik";
+    api.put(list, pods);
+    for has_traefik in [false, true] {
+        let (context, said) = recording_at(&api.paths);
+        let changed = Changed::new(&context, Vec::new(), Duration::ZERO).unwrap();
+        let addons = vec![own.clone()];
+        let mut wait = AddonWaiter::new(&context, 0, addons, changed, Duration::MAX).unwrap();
+        wait.has_traefik = has_traefik;
+        assert_eq!(wait.poll(true).await.unwrap().is_none(), has_traefik);
+        let said = said.lines().join("\n");
+        assert_eq!(said.contains("goes on without"), has_traefik, "{said}");
+    }
+
+    let record = Addon {
+        applied: true,
+        workloads: vec![own],
+        ..Addon::default()
+    };
+    let client = api.kube();
+    record_addons(&client, &[record]).await.unwrap();
+    let (_, each) = check_cluster_and_addons(&client, &api.paths).await.unwrap();
+    assert_eq!(each[0].severity(), Severity::Warning, "{each:?}");
 }

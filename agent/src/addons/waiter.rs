@@ -7,7 +7,7 @@ use super::network::{
     coredns_pods, dns_has_started, is_addon_on_host, network_plugin, no_node_takes_coredns,
     waits_for_cloud,
 };
-use super::pod_security;
+use super::{pod_security, traefik};
 use crate::activity::{Meter, Task};
 use crate::context::Context;
 use crate::deployed::held::HeldClaims;
@@ -83,6 +83,8 @@ pub struct AddonWaiter<'a> {
     /// The add-ons, kube-proxy, CoreDNS, and a pod network that an operator has created.
     workloads: Vec<Workload>,
     pub changed: Changed<'a>,
+    /// [`Workload::traefik`] is that of `ingress: traefik`.
+    pub has_traefik: bool,
     held: HeldClaims<'a>,
     failures: Failures,
     secrets: Secrets,
@@ -114,6 +116,7 @@ impl<'a> AddonWaiter<'a> {
             .concat(),
             addons,
             changed,
+            has_traefik: false,
             held: HeldClaims::new(context, timeout),
             failures: Failures::default(),
             secrets: known_secrets(context.material.as_deref()),
@@ -152,7 +155,8 @@ impl<'a> AddonWaiter<'a> {
         let previous = self.phase;
         // A poll that ends early restarts the grace period of DNS, because an overloaded API server may be why DNS fails.
         self.phase.take_if(|(phase, _)| *phase == Phase::DnsFailing);
-        let look = self.look().await?;
+        let mut look = self.look().await?;
+        self.excuse_traefik(&mut look).await;
         let (phase, problem) = match self.assess(&look, applying).await? {
             Found::Waiting(phase, problem) => (phase, problem),
             Found::Done(line) => {
@@ -222,6 +226,30 @@ impl<'a> AddonWaiter<'a> {
             pending_job,
             pending_claim,
         })
+    }
+
+    /// Stops waiting for a Traefik that only lacks nodes, because it would fail every apply and its rollback too.
+    async fn excuse_traefik(&mut self, look: &mut Look) {
+        let own = Workload::traefik();
+        let is_changed = self.changed.includes(&own);
+        // A node that has yet to join may take its pod.
+        if !self.has_traefik || (is_changed && look.nodes_missing) {
+            return;
+        }
+        let lost = lost_names(&look.nodes);
+        let Some(at) = look.seen.iter().position(|(workload, rollout)| {
+            *workload == own && traefik::is_excused(rollout, &lost, is_changed)
+        }) else {
+            return;
+        };
+        let (_, rollout) = look.seen.remove(at);
+        self.addons.retain(|workload| *workload != own);
+        self.workloads.retain(|workload| *workload != own);
+        let problem = rollout.problem(&self.client, &own, &self.secrets).await;
+        self.context.warn(format!(
+            "Traefik has not rolled out, and the apply goes on without it: {}",
+            problem.cause
+        ));
     }
 
     async fn assess(&mut self, look: &Look, applying: bool) -> Result<Found, Problem> {

@@ -118,7 +118,7 @@ pub async fn stop_for_shutdown(context: &Context) -> Result<(), Problem> {
     for stage in Stage::ALL {
         result = result.and(stop(context, stage).await);
     }
-    signal(&running(&[SANDBOX.to_owned()]).await?, "SIGKILL").await;
+    signal(&sandboxes().await?, "SIGKILL").await;
     result
 }
 
@@ -142,6 +142,11 @@ pub async fn is_running(component: &str) -> Result<bool, Problem> {
 /// The running containers of this control plane component.
 pub async fn ids(component: &str) -> Result<BTreeSet<String>, Problem> {
     running(&[control_plane_filter(component)]).await
+}
+
+/// The IDs of the pods' sandboxes that run.
+pub async fn sandboxes() -> Result<BTreeSet<String>, Problem> {
+    running(&[SANDBOX.to_owned()]).await
 }
 
 /// The command line with which a container was started.

@@ -1,4 +1,4 @@
-//! Runs a command in a container of a pod. Its output and containerd's errors are dropped, because both may quote a password.
+//! Runs a command in a container of a pod. Its output and containerd's errors may quote a password, so no type here prints them.
 
 use super::cri::{Cri, LIST_CONTAINERS};
 use prost::Message;
@@ -6,7 +6,9 @@ use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 const EXEC_SYNC: &str = "/runtime.v1.RuntimeService/ExecSync";
-const POD_LABEL: &str = "io.kubernetes.pod.uid";
+const UID_LABEL: &str = "io.kubernetes.pod.uid";
+const NAMESPACE_LABEL: &str = "io.kubernetes.pod.namespace";
+const POD_LABEL: &str = "io.kubernetes.pod.name";
 const CONTAINER_LABEL: &str = "io.kubernetes.container.name";
 /// The CRI's `CONTAINER_RUNNING`.
 const RUNNING: i32 = 1;
@@ -40,32 +42,50 @@ struct Request {
 }
 
 #[derive(Clone, PartialEq, Message)]
-struct Response {
+#[prost(skip_debug)]
+pub struct Output {
+    #[prost(bytes = "vec", tag = "1")]
+    pub stdout: Vec<u8>,
+    #[prost(bytes = "vec", tag = "2")]
+    pub stderr: Vec<u8>,
     #[prost(int32, tag = "3")]
-    exit_code: i32,
+    pub exit_code: i32,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ending {
-    Exited(i32),
+    Exited(Output),
     TimedOut,
     NoContainer,
-    NotStarted,
+    /// It has containerd's error.
+    Failed(String),
+}
+
+#[derive(Clone, Copy)]
+pub enum Pod<'a> {
+    Uid(&'a str),
+    Named { namespace: &'a str, name: &'a str },
 }
 
 pub async fn run(
     cri: &mut Cri,
-    pod_uid: &str,
+    pod: Pod<'_>,
     container: &str,
     command: &[String],
     timeout: Duration,
 ) -> Ending {
-    let Ok(Containers { containers }) = cri.call(LIST_CONTAINERS, (), ANSWER_TIMEOUT).await else {
-        return Ending::NotStarted;
+    let containers = match cri.call(LIST_CONTAINERS, (), ANSWER_TIMEOUT).await {
+        Ok(Containers { containers }) => containers,
+        Err(error) => return Ending::Failed(error),
     };
     let is_wanted = |it: &Container| {
         let has = |label, value| it.labels.get(label).is_some_and(|it| it == value);
-        it.state == RUNNING && has(POD_LABEL, pod_uid) && has(CONTAINER_LABEL, container)
+        let is_in_pod = match pod {
+            Pod::Uid(uid) => has(UID_LABEL, uid),
+            Pod::Named { namespace, name } => {
+                has(NAMESPACE_LABEL, namespace) && has(POD_LABEL, name)
+            }
+        };
+        it.state == RUNNING && is_in_pod && has(CONTAINER_LABEL, container)
     };
     let Some(found) = containers.into_iter().find(is_wanted) else {
         return Ending::NoContainer;
@@ -78,8 +98,8 @@ pub async fn run(
     };
     let began = Instant::now();
     match cri.call(EXEC_SYNC, request, timeout + ANSWER_TIMEOUT).await {
-        Ok(Response { exit_code }) => Ending::Exited(exit_code),
+        Ok(output) => Ending::Exited(output),
         Err(_) if began.elapsed() >= timeout => Ending::TimedOut,
-        Err(_) => Ending::NotStarted,
+        Err(error) => Ending::Failed(error),
     }
 }

@@ -136,13 +136,10 @@ pub async fn present(
 ) -> Result<BTreeMap<String, String>, Problem> {
     let mut locator = Locator::default();
     let mut found = BTreeMap::new();
+    let mut located = BTreeMap::new();
     for object in objects.iter().filter(|object| lasts(object)) {
         match locator.locate(client, object).await {
-            // One that cannot be read does not count as deleted.
-            Ok(Some(place)) if inventory::exists(client, &place.path).await != Ok(false) => {
-                found.insert(place.name, place.path);
-            }
-            Ok(_) => {}
+            Ok(place) => located.extend(place.map(|it| (it.name, it.path))),
             // An aggregated API is down, perhaps for want of another of these objects.
             Err(problem) if problem.code == Code::ApiRefused => {
                 found.insert(name_of(object, namespace(object)), group_version(object));
@@ -150,6 +147,14 @@ pub async fn present(
             Err(problem) => return Err(problem),
         }
     }
+    let doubted = inventory::unlisted(client, located.clone()).await;
+    for (name, path) in doubted {
+        // One that cannot be read does not count as deleted.
+        if inventory::exists(client, &path).await == Ok(false) {
+            located.remove(&name);
+        }
+    }
+    found.extend(located);
     Ok(found)
 }
 
@@ -320,6 +325,23 @@ mod tests {
             ),
             job
         );
+    }
+
+    #[tokio::test]
+    async fn many_objects_of_one_kind_are_found_in_their_list() {
+        let fake = FakeApi::start().await;
+        fake.put(
+            "/api/v1",
+            json!({"resources": [{"kind": "ConfigMap", "name": "configmaps", "namespaced": true}]}),
+        );
+        let object = |at: usize| json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": format!("a{at}")}});
+        let objects = Vec::from_iter((0..20).map(object));
+        // The fake would answer a request for any one of them with 404.
+        let list = json!({"items": &objects[1..]});
+        fake.put("/api/v1/namespaces/default/configmaps", list);
+        let found = present(&fake.kube(), &objects).await.unwrap();
+        assert_eq!(found.len(), 19);
+        assert!(!found.contains_key("ConfigMap default/a0"));
     }
 
     #[test]

@@ -72,6 +72,9 @@ pub trait Cluster: Send + Sync {
     /// Deletes the claims of these objects that nothing can serve, because a claim cannot be corrected.
     async fn delete_unservable_claims(&self, objects: &[Value]) -> Result<(), Problem>;
 
+    /// Enlarges the claims and the templates of the release's StatefulSets among these objects, which Helm cannot do.
+    async fn grow_sets(&self, release: &str, objects: &[Value]) -> Result<(), Problem>;
+
     /// Those of the objects with which data would be deleted.
     async fn holders<'a>(&self, objects: &'a [Value]) -> Result<Vec<&'a Value>, Problem>;
 

@@ -7,6 +7,7 @@ use super::revisions::{Content, Labels};
 use super::{archive, crds, rendered, supervise};
 use crate::deployed::objects;
 use crate::host::tool::Output;
+use crate::kubernetes::health::addons::{await_takeover, ensure_not_taken_over};
 use jiff::Timestamp;
 use kube::Client;
 use quorate_proto::helm::lacks_remote_schema;
@@ -68,13 +69,19 @@ impl Helm for Commands<'_> {
         self.run(command, flags, number).await.map(drop)
     }
 
+    /// Unlike an upgrade, Helm's rollback starts beside a pending revision, so only the control plane that applies the add-ons may run one.
     async fn roll_back(&self, to: u64, number: u64, hooks: Hooks) -> Result<Rollback, Problem> {
+        let node = &self.wanted.context.node()?.name;
+        ensure_not_taken_over(self.client, node).await?;
         let helm = self
             .program
             .tool(&["rollback", self.wanted.revisions.release, &to.to_string()])
             .arg(supervise::timeout_flag(self.wanted.context))
             .args((hooks == Hooks::Skip).then_some("--no-hooks"));
-        let ended = supervise::run(self.client, self.wanted, helm, number).await?;
+        let ended = tokio::select! {
+            ended = supervise::run(self.client, self.wanted, helm, number) => ended?,
+            problem = await_takeover(self.client, node) => return Err(problem),
+        };
         Ok(match ended.failed_hook {
             _ if ended.output.success() => Rollback::Done,
             Some(problem) => Rollback::FailedAtHook(problem),
@@ -130,20 +137,29 @@ impl Commands<'_> {
     }
 }
 
-/// The objects that an upgrade would leave the release with. `None` if Helm cannot render the chart.
-pub async fn next_objects(
+pub struct NextContent {
+    pub content: Content,
+    /// It is rendered without hooks, and `lookup` has found nothing.
+    pub is_approximate: bool,
+}
+
+/// What an upgrade would leave the release with. `None` if Helm cannot render the chart.
+pub async fn next_content(
     client: &Client,
     wanted: &Wanted<'_>,
     installed: &[Value],
-) -> Result<Option<Vec<Value>>, Problem> {
+) -> Result<Option<NextContent>, Problem> {
     let program = Program::fetch_for_preview(wanted).await?;
     let commands = Commands {
         client,
         wanted,
         program,
     };
-    if let Ok(next) = commands.dry_run(Command::Upgrade).await {
-        return Ok(Some(next.objects));
+    if let Ok(content) = commands.dry_run(Command::Upgrade).await {
+        return Ok(Some(NextContent {
+            content,
+            is_approximate: false,
+        }));
     }
     let program = &commands.program;
     // A dry run refuses a kind whose CRD the upgrade has yet to apply, and a release with a pending revision.
@@ -158,7 +174,14 @@ pub async fn next_objects(
         let output = template.run().await?;
         if output.success() {
             let manifest = rendered::readable(&wanted.context.paths, &output.stdout).await?;
-            return objects::read_in(&manifest, wanted.revisions.namespace).map(Some);
+            let content = Content {
+                objects: objects::read_in(&manifest, wanted.revisions.namespace)?,
+                ..Content::default()
+            };
+            return Ok(Some(NextContent {
+                content,
+                is_approximate: true,
+            }));
         }
     }
     Ok(None)

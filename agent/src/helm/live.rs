@@ -9,7 +9,7 @@ use crate::context::Context;
 use crate::deployed::jobs::{Job, Outlook, Phase, Watch};
 use crate::deployed::objects::{Locator, Place};
 use crate::deployed::rollouts::{self, WorkloadStatus};
-use crate::deployed::{POLL, claims, data, held};
+use crate::deployed::{POLL, claims, data, growth, held};
 use crate::kubernetes::calls::conflict;
 use crate::kubernetes::health::addons::ensure_not_taken_over;
 use crate::kubernetes::health::pod::PodHealth;
@@ -77,6 +77,8 @@ impl Cluster for LiveCluster<'_> {
     }
 
     async fn edit(&self, of: Revisions<'_>, number: u64, edit: Edit<'_>) -> Result<(), Problem> {
+        // After a takeover, the revision may be one that the other control plane's Helm is working on.
+        ensure_not_taken_over(&self.client, &self.context.node()?.name).await?;
         secrets::edit(&self.client, of, number, edit).await
     }
 
@@ -164,6 +166,10 @@ impl Cluster for LiveCluster<'_> {
             }
         }
         Ok(())
+    }
+
+    async fn grow_sets(&self, release: &str, objects: &[Value]) -> Result<(), Problem> {
+        growth::grow_sets(self.context, &self.client, release, objects).await
     }
 
     async fn holders<'a>(&self, objects: &'a [Value]) -> Result<Vec<&'a Value>, Problem> {

@@ -4,36 +4,27 @@
 use super::cluster::{Cluster, Found};
 use super::crds;
 use super::overrides::Override;
-use crate::deployed::{claims, held};
-use crate::kubernetes::claims::objects::bytes;
+use crate::deployed::{held, sizes};
 use crate::kubernetes::client;
 use quorate_proto::v1::Problem;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-const SIZE: &str = "/spec/resources/requests/storage";
 const VERSIONS: &str = "/spec/versions";
 
-/// Keeps the size of each claim that is larger than `wanted` says.
+/// Keeps the size of each claim, and of each template of claims, that is larger than `wanted` says.
 pub async fn grown_claims(
     cluster: &dyn Cluster,
     wanted: &[Value],
 ) -> Result<Vec<Override>, Problem> {
-    let size = |claim: &Value| {
-        let quantity = claim.pointer(SIZE)?;
-        let text = quantity
-            .as_str()
-            .map_or(quantity.to_string(), str::to_owned);
-        Some(bytes(&text)).filter(|size| *size > 0)
-    };
     let mut overrides = Vec::new();
-    for (wanted, Found { name, live }) in existing(cluster, wanted, claims::KIND).await? {
-        let sizes = size(&live.data).zip(size(wanted));
-        if let Some(kept) = live.data.pointer(SIZE)
-            && sizes.is_some_and(|(live, wanted)| live > wanted)
-        {
-            overrides.push(Override::new(name, SIZE, kept.clone()));
-        }
+    for object in wanted.iter().filter(|object| sizes::has_sizes(object)) {
+        let Some(Found { name, live }) = cluster.find(object).await? else {
+            continue;
+        };
+        let resizes = sizes::resizes(&live.data, object).into_iter();
+        let shrinking = resizes.filter(sizes::Resize::shrinks);
+        overrides.extend(shrinking.map(|it| Override::new(name.clone(), &it.pointer, it.live)));
     }
     Ok(overrides)
 }

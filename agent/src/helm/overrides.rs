@@ -35,16 +35,22 @@ pub fn apply(manifest: &str, namespace: &str, overrides: &[Override]) -> Result<
     let rewrite = |objects: Vec<Value>| {
         let [mut object] = <[Value; 1]>::try_from(objects).ok()?;
         let names = objects::names(&objects::in_namespace(object.clone(), namespace));
-        let change = overrides.iter().find(|one| names.contains(&one.object))?;
-        *object.pointer_mut(&change.pointer)? = change.value.clone();
-        Some(objects::as_json(&object))
+        let mut applied = 0_usize;
+        for change in overrides.iter().filter(|one| names.contains(&one.object)) {
+            if let Some(field) = object.pointer_mut(&change.pointer) {
+                field.clone_from(&change.value);
+                applied += 1;
+            }
+        }
+        (applied > 0).then(|| (objects::as_json(&object), applied))
     };
     let mut documents = Vec::new();
     let mut unapplied = overrides.len();
     for document in manifest.split(objects::SEPARATOR) {
         let rewritten = rewrite(objects::read(document));
-        unapplied = unapplied.saturating_sub(rewritten.is_some().into());
-        documents.push(rewritten.unwrap_or_else(|| document.to_owned()));
+        let (text, applied) = rewritten.unwrap_or_else(|| (document.to_owned(), 0));
+        unapplied = unapplied.saturating_sub(applied);
+        documents.push(text);
     }
     if unapplied > 0 {
         objects::read_rendered(manifest)?;

@@ -107,7 +107,7 @@ async fn update(cluster: &dyn Cluster, old: &Value, new: &Value) -> Result<(), P
 }
 
 /// The JSON merge patch that turns `old` into `new`.
-fn merge_patch(old: &Value, new: &Value) -> Value {
+pub fn merge_patch(old: &Value, new: &Value) -> Value {
     let Some((old, new)) = old.as_object().zip(new.as_object()) else {
         return new.clone();
     };

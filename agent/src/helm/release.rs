@@ -7,7 +7,7 @@ use super::revisions::{self, Content, Edit, Revision, Revisions, Status};
 use super::{crds, leftovers, migrations, one_way, reinstall};
 use crate::context::Context;
 use crate::deployed::held::VOLUME_KIND;
-use crate::deployed::{hooks, objects};
+use crate::deployed::{hooks, objects, sizes};
 use crate::kubeadm::address_pins::AddressPins;
 use crate::kubernetes::health::addons::{Addon, Attempt};
 use crate::kubernetes::health::workload::Workload;
@@ -268,7 +268,8 @@ impl<'a> Release<'a> {
         let finishes_rollback = command == Command::UpgradeWithoutHooks;
         let last = self.newest_content().await?;
         let has_volume = last.objects.iter().any(|it| it["kind"] == VOLUME_KIND);
-        let needs_a_look = finishes_rollback || has_volume || !last.hooks.is_empty();
+        let has_sizes = last.objects.iter().any(sizes::has_sizes);
+        let needs_a_look = finishes_rollback || has_volume || has_sizes || !last.hooks.is_empty();
         if !needs_a_look {
             let claims = cluster.claims().await?;
             if claims.iter().all(|it| it.namespace_name() != namespace) {
@@ -288,6 +289,9 @@ impl<'a> Release<'a> {
         if finishes_rollback {
             overrides.extend(one_way::changed_crds(cluster, &next.objects).await?);
         }
+        cluster
+            .grow_sets(self.wanted.revisions.release, &next.objects)
+            .await?;
         Ok(overrides)
     }
 

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 /// How the backups of a file are named.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum BackupKind {
-    /// `NAME.quorate-backup`, `NAME.quorate-backup.2` and so on, made by [`back_up`] and never deleted.
+    /// `NAME.quorate-backup`, `NAME.quorate-backup.2` and so on, made by [`back_up`] and kept until [`undo`].
     Permanent,
     /// `NAME.quorate-1`, `NAME.quorate-2` and so on. Old ones are deleted, so the numbers have gaps.
     Rotated,
@@ -52,6 +52,14 @@ impl BackupKind {
             Some((_, kept)) => files::write_or_link_like(file, &kept, content),
             None => files::write_atomic(file, content, mode),
         }
+    }
+}
+
+/// Gives a file that quorate has written its newest permanent backup back, or removes it if it has replaced nothing.
+pub fn undo(file: &Path) -> Result<(), Problem> {
+    match BackupKind::Permanent.list(file)?.pop() {
+        Some((_, original)) => files::rename(&original, file),
+        None => files::remove(file),
     }
 }
 

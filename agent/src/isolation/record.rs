@@ -66,7 +66,7 @@ fn last_file(paths: &Paths) -> PathBuf {
     paths.state().join("last-fencing.json")
 }
 
-fn state_file(paths: &Paths) -> PathBuf {
+pub fn state_file(paths: &Paths) -> PathBuf {
     paths.runtime().join("fencing.json")
 }
 

@@ -1,16 +1,18 @@
 //! The calls that [`kube::Api`] lacks. Each returns a [`Problem`] that names its object.
 
 use super::client::{problem, status, unless, unreadable};
+use super::slim::Slim;
 use futures::StreamExt;
 use futures::future::BoxFuture;
+use futures::stream::FuturesOrdered;
 use kube::api::{
     DeleteParams, GetParams, ListParams, Patch, PatchParams, PostParams, Request, Resource,
     WatchParams,
 };
 use kube::{Api, Client};
 use quorate_proto::v1::{Code, Problem};
-use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::fmt::Debug;
 
@@ -20,9 +22,32 @@ const PAGE_SIZE: u32 = 500;
 const MAX_PAGES: usize = 400;
 /// The kubelet and controllers also write to the objects that the agent changes. Each conflict costs one attempt.
 pub const ATTEMPTS: usize = 10;
+/// Each list that is being read has a page in the agent's memory.
+const LISTS_AT_ONCE: usize = 4;
 
 pub const NOT_FOUND: u16 = 404;
 pub const CONFLICT: u16 = 409;
+
+/// Reads a few of the `lists` at a time, and joins them in their order. The first failure ends the others.
+pub async fn joined<T, F>(lists: Vec<F>) -> Result<Vec<T>, Problem>
+where
+    F: Future<Output = Result<Vec<T>, Problem>>,
+{
+    let mut waiting = lists.into_iter();
+    let mut reading = FuturesOrdered::new();
+    let mut all = Vec::new();
+    loop {
+        while reading.len() < LISTS_AT_ONCE
+            && let Some(list) = waiting.next()
+        {
+            reading.push_back(list);
+        }
+        let Some(list) = reading.next().await else {
+            return Ok(all);
+        };
+        all.extend(list?);
+    }
+}
 
 #[expect(async_fn_in_trait, reason = "its only implementation is Send")]
 pub trait ApiExt<K> {
@@ -314,6 +339,25 @@ pub async fn path_exists(client: &Client, path: &str) -> Result<bool, Problem> {
     Ok(unless(&[NOT_FOUND], read).map_err(at(path))?.is_some())
 }
 
+/// The paths of the objects on the first page of a collection. It reads only their metadata.
+pub async fn first_paths(client: &Client, collection: &str) -> Result<Vec<String>, Problem> {
+    #[derive(Deserialize)]
+    struct Page {
+        items: Option<Vec<Slim<()>>>,
+    }
+    let accept =
+        "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1,application/json";
+    let request = get(&format!("{collection}?limit={PAGE_SIZE}"), accept)?;
+    let page = client.request::<Page>(request).await;
+    let page = page.map_err(problem).map_err(at(collection))?;
+    let names = page
+        .items
+        .into_iter()
+        .flatten()
+        .filter_map(|it| it.metadata.name);
+    Ok(names.map(|name| format!("{collection}/{name}")).collect())
+}
+
 /// A GET for which [`kube::Api`] has no method.
 pub fn get(path: &str, accept: &str) -> Result<http::Request<Vec<u8>>, Problem> {
     let request = http::Request::get(path).header(http::header::ACCEPT, accept);
@@ -369,4 +413,24 @@ pub fn everything() -> ListParams {
 /// Selects the pods that are bound to a node.
 pub fn on_node(node: &str) -> ListParams {
     ListParams::default().fields(&format!("spec.nodeName={node}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::time::Duration;
+    use tokio::time::{Instant, sleep};
+
+    #[tokio::test(start_paused = true)]
+    async fn lists_are_read_a_few_at_a_time_and_joined_in_order() {
+        let list = |number: usize| async move {
+            sleep(Duration::from_secs(1)).await;
+            Ok::<_, Problem>(vec![number])
+        };
+        let numbers = 0..3 * LISTS_AT_ONCE;
+        let start = Instant::now();
+        let lists = Vec::from_iter(numbers.clone().map(list));
+        assert_eq!(joined(lists).await.unwrap(), Vec::from_iter(numbers));
+        assert_eq!(start.elapsed().as_secs(), 3);
+    }
 }

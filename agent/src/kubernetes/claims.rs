@@ -8,3 +8,4 @@ mod entries;
 pub mod holds;
 pub mod listing;
 pub mod objects;
+pub mod size;

@@ -2,12 +2,13 @@
 //!
 //! - [`pod`]: the state of one pod; [`causes`]: why it does not run;
 //! - [`workload`]: Deployments, DaemonSets and StatefulSets with their pods;
-//! - [`addons`]: the record of what each add-on consists of;
+//! - [`addons`]: the record of what each add-on consists of; `crashes`: the crash loops of charts;
 //! - [`dns`]: queries the cluster DNS; [`findings`]: turns these states into findings for reports and checks;
 //! - [`fragile`]: the workloads that would not survive the loss of a node; [`nodes`]: the nodes that cannot start pods.
 
 pub mod addons;
 pub mod causes;
+mod crashes;
 pub mod dns;
 pub mod findings;
 #[cfg(test)]

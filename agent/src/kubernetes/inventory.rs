@@ -2,7 +2,7 @@
 
 pub mod copies;
 
-use super::calls::{path_exists, read_path};
+use super::calls::{first_paths, path_exists, read_path};
 use super::claims::holds;
 use super::health::addons::{Addon, recorded_addons};
 use super::objects::nodes::{APPLIED, CONTROL_PLANE};
@@ -20,6 +20,8 @@ const APPS: &str = "apps";
 const FORBIDDEN: u16 = 403;
 /// A node that joins again has its role and labels by then.
 const JOIN_SECONDS: i64 = 20;
+/// From this many objects of one kind and namespace on, a list of them costs less than a request for each.
+const LISTED_FROM: usize = 10;
 /// It authorizes `admin.conf`, and so the agent.
 pub const ADMINS: &str = "ClusterRoleBinding kubeadm:cluster-admins";
 /// From kubeadm 1.35.5 and 1.36.1 on, it authorizes the API server's calls to kubelets.
@@ -152,7 +154,7 @@ pub async fn missing(client: &Client, copies: &mut Copies) -> Result<Vec<Missing
         |it: WholeNode| json!({"metadata": it.metadata, "spec": it.spec, "status": it.status});
     copies.keep_nodes(nodes.into_iter().map(whole).collect());
     for addon in recorded_addons(client).await?.unwrap_or_default() {
-        for (name, path) in objects_of(&addon) {
+        for (name, path) in unlisted(client, objects_of(&addon)).await {
             // A custom resource cannot be read while its conversion webhook is down, which must not hide the webhook's own objects.
             if exists(client, &path).await == Ok(false) && !is_held(client, &path).await? {
                 found.push(missing_object(ObjectOwner::Addon, name, &addon.name));
@@ -160,6 +162,24 @@ pub async fn missing(client: &Client, copies: &mut Copies) -> Result<Vec<Missing
         }
     }
     Ok(found)
+}
+
+/// Leaves out the objects that a list shows to exist. The others may exist too, because a list can fail or be incomplete.
+pub async fn unlisted(
+    client: &Client,
+    mut paths: BTreeMap<String, String>,
+) -> BTreeMap<String, String> {
+    let mut sizes = BTreeMap::<String, usize>::new();
+    for (collection, _) in paths.values().filter_map(|path| path.rsplit_once('/')) {
+        *sizes.entry(collection.to_owned()).or_default() += 1;
+    }
+    sizes.retain(|_, size| *size >= LISTED_FROM);
+    let mut listed = BTreeSet::new();
+    for collection in sizes.keys() {
+        listed.extend(first_paths(client, collection).await.unwrap_or_default());
+    }
+    paths.retain(|_, path| !listed.contains(path.as_str()));
+    paths
 }
 
 /// A hold deletes a volume on purpose.
@@ -229,4 +249,27 @@ pub async fn exists(client: &Client, path: &str) -> Result<bool, Problem> {
         }
     }
     Ok(false)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::kubernetes::testing::FakeApi;
+
+    #[tokio::test]
+    async fn of_many_objects_only_those_that_their_list_lacks_are_asked_for() {
+        const INGRESSES: &str = "/apis/networking.k8s.io/v1/namespaces/a/ingresses";
+        let fake = FakeApi::start().await;
+        let client = fake.kube();
+        let entry = |at: usize| (at.to_string(), format!("{INGRESSES}/web-{at}"));
+        let paths = BTreeMap::from_iter((0..LISTED_FROM).map(entry));
+        for path in paths.values().skip(1) {
+            fake.put(path, json!({"metadata": {}}));
+        }
+        let left = unlisted(&client, paths.clone()).await;
+        assert_eq!(left, BTreeMap::from([entry(0)]));
+
+        fake.reply(INGRESSES, 500, "");
+        assert_eq!(unlisted(&client, paths.clone()).await, paths);
+    }
 }

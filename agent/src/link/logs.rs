@@ -1,17 +1,25 @@
-//! Answers the coordinator's log queries. A query is not an order: it is not journaled and does not wait for running orders.
+//! Answers the coordinator's queries for logs and workloads. A query is not an order: it is not journaled and does not wait for running orders.
 
 use crate::haproxy::Instance;
 use crate::host::logs::{self, Attempt, Container, Page, Range, Unit};
 use crate::host::service;
 use crate::keepalived;
+use crate::kubernetes::{client, workloads};
 use crate::link::outbox::Outbox;
 use crate::paths::Paths;
-use quorate_proto::v1::{Code, LogComponent, LogPage, LogQuery, LogReply, Problem};
+use quorate_proto::v1::{
+    Code, ContainerRef, LogComponent, LogPage, LogQuery, LogReply, Problem, WorkloadList,
+    WorkloadQuery,
+};
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::Semaphore;
 
 /// Limits concurrent queries. The coordinator has the same limit for all nodes together.
 static READERS: Semaphore = Semaphore::const_new(quorate_proto::limits::LOG_READERS);
+
+/// Shorter than the coordinator waits for the workloads.
+const LIST_TIMEOUT: Duration = Duration::from_secs(8);
 
 enum Source {
     Journal(Unit<'static>),
@@ -21,22 +29,40 @@ enum Source {
 pub fn respond(paths: Paths, outbox: Arc<Outbox>, query: LogQuery) {
     let permit = READERS.try_acquire();
     tokio::spawn(async move {
-        let page = match &permit {
-            Ok(_) => read(paths, &query).await,
-            Err(_) => Err(
-                Problem::new(Code::ExhaustedLogs, "the agent is reading too many logs")
-                    .next("try again in a few seconds"),
-            ),
-        };
-        outbox.logs(LogReply {
+        let mut reply = LogReply {
             id: query.id,
-            problem: page.as_ref().err().cloned(),
-            page: page.ok().map(to_proto),
-        });
+            ..LogReply::default()
+        };
+        let answered = match (&permit, &query.workloads) {
+            (Ok(_), Some(asked)) => {
+                let list = list_workloads(&paths, asked).await;
+                list.map(|list| reply.workloads = Some(list))
+            }
+            (Ok(_), None) => {
+                let page = read(paths, &query).await;
+                page.map(|page| reply.page = Some(to_proto(page)))
+            }
+            (Err(_), _) => Err(Problem::new(
+                Code::ExhaustedLogs,
+                "the agent is reading too many logs",
+            )
+            .next("try again in a few seconds")),
+        };
+        reply.problem = answered.err();
+        outbox.logs(reply);
     });
 }
 
+async fn list_workloads(paths: &Paths, query: &WorkloadQuery) -> Result<WorkloadList, Problem> {
+    let client = client::admin(paths)?;
+    let listed = tokio::time::timeout(LIST_TIMEOUT, workloads::list(&client, query)).await;
+    listed.map_err(|_| Problem::new(Code::NoAnswer, "kube-apiserver did not respond in time"))?
+}
+
 async fn read(paths: Paths, query: &LogQuery) -> Result<Page, Problem> {
+    if let Some(container) = &query.container {
+        return read_container(paths, ContainerRef::clone(container), query.clone()).await;
+    }
     let unit = match source(&paths, query)? {
         Source::Pod(name) => return read_pod(paths, name, query.clone()).await,
         Source::Journal(unit) => unit,
@@ -60,11 +86,7 @@ async fn read(paths: Paths, query: &LogQuery) -> Result<Page, Problem> {
 
 async fn read_pod(paths: Paths, name: &'static str, query: LogQuery) -> Result<Page, Problem> {
     let read = move || {
-        let attempt = match query.previous {
-            true => Attempt::Previous,
-            false => Attempt::Newest,
-        };
-        match logs::container(&paths, Container::system(name), attempt, range(&query)) {
+        match logs::container(&paths, Container::system(name), attempt(&query), range(&query)) {
             Err(problem) if problem.code != Code::LogAbsent => Err(problem),
             // The pod that is being followed was removed, and its replacement has not started yet.
             Err(_) if !query.cursor.is_empty() => Ok(Page {
@@ -79,6 +101,45 @@ async fn read_pod(paths: Paths, name: &'static str, query: LogQuery) -> Result<P
             Ok(page) => Ok(page),
         }
     };
+    off_the_runtime(read).await
+}
+
+async fn read_container(
+    paths: Paths,
+    named: ContainerRef,
+    query: LogQuery,
+) -> Result<Page, Problem> {
+    // The container's name becomes a part of a path.
+    let is_label = named
+        .name
+        .bytes()
+        .all(|it| it.is_ascii_alphanumeric() || it == b'-');
+    if !is_label {
+        return Err(Problem::new(
+            Code::InvalidLogs,
+            "the container's name is not valid",
+        ));
+    }
+    off_the_runtime(move || {
+        let container = Container {
+            namespace: &named.namespace,
+            pod: &named.pod,
+            name: &named.name,
+            is_prefix: false,
+        };
+        match logs::container(&paths, container, attempt(&query), range(&query)) {
+            Err(problem) if problem.code == Code::LogAbsent => {
+                Err(problem.because("the kubelet has removed it, together with its container"))
+            }
+            page => page,
+        }
+    })
+    .await
+}
+
+async fn off_the_runtime(
+    read: impl FnOnce() -> Result<Page, Problem> + Send + 'static,
+) -> Result<Page, Problem> {
     let read = tokio::task::spawn_blocking(read).await;
     read.unwrap_or_else(|error| Err(Problem::new(Code::AgentBug, error.to_string())))
 }
@@ -119,6 +180,13 @@ fn etcd_is_a_pod(paths: &Paths, cursor: &str) -> bool {
             && logs::container(paths, etcd, Attempt::Newest, Range::After("")).is_ok())
 }
 
+fn attempt(query: &LogQuery) -> Attempt {
+    match query.previous {
+        true => Attempt::Previous,
+        false => Attempt::Newest,
+    }
+}
+
 fn range(query: &LogQuery) -> Range<'_> {
     match query.cursor.as_str() {
         "" => Range::Last(query.tail as usize),
@@ -137,5 +205,6 @@ fn to_proto(page: Page) -> LogPage {
         lines: page.lines.into(),
         cursor: page.cursor,
         truncated: page.truncated,
+        container: None,
     }
 }

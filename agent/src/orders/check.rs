@@ -108,13 +108,19 @@ async fn check_all(
         findings.extend(host::installed(context, cluster, documents).await);
         findings.extend(kube::local_edits(paths));
         // In an outage, each waits for its timeout.
-        let (damage, dns, flannel, fencing) = tokio::join!(
+        let (damage, dns, flannel, host_ports, fencing) = tokio::join!(
             crashes::containerd(),
             resolver::check(paths, &node.name),
             kube::flannel_address(paths),
+            crate::host_ports::check(paths),
             crate::isolation::check(paths, &node.name)
         );
-        findings.extend([damage, dns, flannel].into_iter().flatten().chain(fencing));
+        findings.extend(
+            [damage, dns, flannel, host_ports]
+                .into_iter()
+                .flatten()
+                .chain(fencing),
+        );
         findings.extend(crate::traffic::node_ports::check(paths, &node.name).await);
         crashes::add(&mut findings, causes);
     }

@@ -2,11 +2,12 @@
 //! is checked against the live objects.
 //!
 //! - `class`: quorate's storage class; `provisioner`: the life of its volumes; `own_volume`: the object of one;
-//! - `recreate`: brings a deleted claim back, on restored data;
+//! - `recreate`: brings a deleted claim back, on restored data; `grow`: enlarges one;
 //! - `hold` and `release`: keep pods off a claim, and let them on again; `users`: stops those pods;
 //! - [`restore_gate`]: holds the volumes of a restored cluster; `webhooks`: lets that pass the webhooks that cannot answer yet.
 
 mod class;
+mod grow;
 mod hold;
 mod own_volume;
 mod provisioner;
@@ -33,6 +34,9 @@ pub async fn run(context: &Context, action: &ChangeClaims) -> Done {
     }
     for claim in &action.recreate {
         problems.note(recreate::run(context, client, claim).await);
+    }
+    for claim in &action.grow {
+        problems.note(Box::pin(grow::run(context, client, claim)).await);
     }
     for claim in &action.reschedule {
         problems.note(provisioner::reschedule(client, claim).await);

@@ -18,7 +18,7 @@ const MAX_FILE_BYTES: usize = 64 * 1024;
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 #[rustfmt::skip]
-const COMMANDS: [(&str, &str); 14] = [
+const COMMANDS: &[(&str, &str)] = &[
     ("network/addresses.txt", "ip address"),
     ("network/routes.txt", "ip route show table all"),
     ("network/rules.txt", "ip rule"),
@@ -32,6 +32,8 @@ const COMMANDS: [(&str, &str); 14] = [
     ("system/failed-units.txt", "systemctl list-units --failed --no-pager"),
     ("system/time.txt", "timedatectl"),
     ("system/kernel.log", "journalctl --dmesg --no-pager --lines=400"),
+    // Unlike the leader's memory, the journal has the log of a standby, and of a coordinator that has crashed.
+    ("logs/coordinator.log", "journalctl --unit=quorate-coordinator.service --no-pager --quiet --output=short-iso --lines=400"),
     ("manifests/directory.txt", "ls -l /etc/kubernetes/manifests"),
 ];
 
@@ -67,7 +69,7 @@ const DOCUMENTS: [(&str, &str); 6] = [
 
 pub async fn run(paths: &Paths) -> Outcome {
     let mut tasks = JoinSet::new();
-    for (name, line) in COMMANDS {
+    for &(name, line) in COMMANDS {
         let mut words = line.split(' ');
         tasks.spawn(output(
             name,
@@ -81,9 +83,10 @@ pub async fn run(paths: &Paths) -> Outcome {
     }
     let mut files = files(paths);
     files.extend(tasks.join_all().await);
-    files
-        .values_mut()
-        .for_each(|text| *text = bounded(redact(text)));
+    files.retain(|name, text| !(name.ends_with(".log") && text.is_empty()));
+    for (name, text) in &mut files {
+        *text = bounded(name, redact(text));
+    }
     Outcome::with(|result| result.collected.extend(files))
 }
 
@@ -125,9 +128,14 @@ fn without_logins(text: &str) -> String {
     text.lines().map(line).collect()
 }
 
-fn bounded(mut text: String) -> String {
-    if let Some(end) = (MAX_FILE_BYTES..text.len()).find(|at| text.is_char_boundary(*at)) {
-        text.replace_range(end.., "\n[cut]\n");
+/// A log keeps its end.
+fn bounded(name: &str, mut text: String) -> String {
+    if text.len() > MAX_FILE_BYTES {
+        let cut = match name.ends_with(".log") {
+            true => 0..text.ceil_char_boundary(text.len() - MAX_FILE_BYTES),
+            false => text.floor_char_boundary(MAX_FILE_BYTES)..text.len(),
+        };
+        text.replace_range(cut, "\n[cut]\n");
     }
     text
 }
@@ -149,6 +157,8 @@ mod tests {
             without_logins("  bind :80\n  stats auth admin:hunter2\n"),
             "  bind :80\n[redacted]\n"
         );
-        assert!(bounded("ä".repeat(MAX_FILE_BYTES)).len() < MAX_FILE_BYTES + 16);
+        let long = "ä".repeat(MAX_FILE_BYTES) + "end";
+        assert!(bounded("a.txt", long.clone()).len() < MAX_FILE_BYTES + 16);
+        assert!(bounded("a.log", long).ends_with("end"));
     }
 }

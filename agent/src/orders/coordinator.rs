@@ -15,6 +15,8 @@ use quorate_proto::v1::{ArtifactKind, Code, PrepareCoordinator, Problem, RenewRe
 use zeroize::Zeroizing;
 
 const QUORATE: &str = "/usr/bin/quorate";
+/// It exists while a coordinator is set up on this machine.
+pub const CONFIG: &str = "/etc/quorate/coordinator.yaml";
 
 /// The orders that the agent of the coordinators' etcd accepts. Any other would act on the machine, or on its cluster.
 pub fn concerns_only_etcd(action: &Action) -> bool {
@@ -45,9 +47,9 @@ pub fn concerns_only_etcd(action: &Action) -> bool {
 
 pub async fn prepare(context: &Context, order: &PrepareCoordinator) -> Done {
     remove(context).await?;
-    if !order.version.is_empty() && context.paths.at("/etc/quorate/coordinator.yaml").exists() {
+    if !order.version.is_empty() && context.paths.at(CONFIG).exists() {
         return Err(Problem::new(Code::ExistsCoordinator, "this machine already has a coordinator of its own")
-            .at("/etc/quorate/coordinator.yaml")
+            .at(CONFIG)
             .next("choose another machine; or, if that coordinator is no longer needed, on this one: apt-get purge quorate-coordinator"));
     }
     if !order.version.is_empty() {

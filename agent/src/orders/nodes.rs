@@ -1,5 +1,6 @@
 //! Orders that run on a control plane and change the Node object or the pods of any node.
 
+mod budgets;
 pub mod cordon;
 pub mod drain;
 mod evicted;

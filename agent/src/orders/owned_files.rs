@@ -152,6 +152,13 @@ pub fn drift(paths: &Paths) -> Result<BTreeMap<String, Option<Drift>>, Problem> 
     })
 }
 
+/// The recorded files that are still as an order has written them.
+pub fn unchanged(paths: &Paths) -> Result<BTreeSet<String>, Problem> {
+    let mut recorded = update(paths, |record| record.files.clone())?;
+    recorded.retain(|path, written| read(paths, path).as_ref() == Some(written));
+    Ok(recorded.into_keys().collect())
+}
+
 /// Restores the recorded files that are `wanted`, and returns their paths, also those that need no change any more.
 pub fn restore(context: &Context, wanted: impl Fn(&str) -> bool) -> Result<Vec<String>, Problem> {
     let mut recorded = update(&context.paths, |record| record.files.clone())?;

@@ -12,6 +12,7 @@ use crate::context::{Context, Done, Outcome, malformed};
 use crate::etcd::alarms;
 use crate::etcd::standalone::unit;
 use crate::host::service;
+use crate::host_ports;
 use crate::kubeadm::pending_restarts;
 use quorate_proto::v1::{CheckName, Problem, Repair, RepairKind};
 
@@ -39,6 +40,7 @@ pub async fn run(context: &Context, order: &Repair) -> Done {
         Ok(RepairKind::ResetContainerd) => containerd_data::set_aside(context).await,
         Ok(RepairKind::RepairResolver) => resolver::use_the_hosts_file(context).await,
         Ok(RepairKind::RestartDns) => resolver::evict_outdated_dns(context).await,
+        Ok(RepairKind::RestoreHostPorts) => host_ports::restore(context).await,
         Ok(RepairKind::RestartKubelet) => pending_restarts::restart_kubelet(context).await,
         Ok(RepairKind::RestoreStaticPods) => Box::pin(update::restore_static_pods(context)).await,
         Ok(RepairKind::GuardEtcd) => Box::pin(update::guard_etcd(context)).await,

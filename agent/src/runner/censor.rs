@@ -100,7 +100,7 @@ mod tests {
         assert_eq!(problem.what, "via http://me:[redacted]@proxy");
         assert_eq!(
             problem.cause,
-            "{a: [[redacted], [redacted], 80], b: [redacted], c: storage, image: busybox, dbPassword: [redacted]}"
+            "{a: [[redacted], [redacted], 80], b: webapp, c: storage, image: busybox, dbPassword: [redacted]}"
         );
         assert_eq!(
             lines,

@@ -21,7 +21,7 @@ impl Launcher for InProcess {
         };
         let progress = Arc::new(OutboxProgress::new(&order.id, self.outbox.clone()));
         let (result, material) = self.executor.run(order, material, progress).await;
-        JobOutcome::Finished(Box::new(result), material)
+        JobOutcome::Finished(Box::new(result), material.map(Box::new))
     }
 
     async fn attach(&self, job: &Job) -> JobOutcome {

@@ -118,7 +118,7 @@ async fn run(runner: &Runner, launcher: &dyn Launcher, id: &str) {
 
 fn conclude(runner: &Runner, id: &str, ending: JobOutcome) {
     match ending {
-        JobOutcome::Finished(result, material) => runner.finish(*result, material),
+        JobOutcome::Finished(result, material) => runner.finish(*result, material.map(|it| *it)),
         JobOutcome::Lost(problem) => runner.finish(interrupted(id, problem), None),
         JobOutcome::NotStarted(problem) => runner.finish(failed(id, problem), None),
     }

@@ -1,6 +1,7 @@
 //! Decides what happens to an order that was unfinished when the agent stopped. The decision is pure.
 
 use crate::state::journal::{Entry, State};
+use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{Code, Problem};
 use std::time::Duration;
 
@@ -45,6 +46,12 @@ pub fn recover(entry: &Entry, timeout: Duration, found: HostState) -> Recovery {
         // These include membership changes, whose effect must be observed before the next one is made.
         return interrupted("the agent stopped while the order was running");
     }
+    if let Some(work) = action.and_then(single_transfer).filter(|_| started) {
+        let what = format!("the agent was killed while it {work}");
+        let problem = Problem::new(Code::OrderInterrupted, what)
+            .because("its machine has restarted, or something has ended its processes");
+        return Recovery::Interrupted(problem.next("try again"));
+    }
     let age = u64::try_from(found.now_ms - entry.at).unwrap_or(0);
     if Duration::from_millis(age) > timeout {
         return interrupted("the order timed out before the agent restarted");
@@ -58,6 +65,20 @@ pub fn recover(entry: &Entry, timeout: Duration, found: HostState) -> Recovery {
     Recovery::Rerun
 }
 
+/// What an order does whose transfer the coordinator hands out only once. A second start would fail for that, and hide the cause.
+fn single_transfer(action: &Action) -> Option<&'static str> {
+    if let Action::ReceiveVolume(order) = action {
+        let only_asks = order
+            .resumption
+            .is_some_and(|resumption| resumption.only_asks);
+        return (!order.transfer.is_empty() && !only_asks).then_some("restored a volume");
+    }
+    if matches!(action, Action::SendVolume(_)) {
+        return Some("sent a volume");
+    }
+    matches!(action, Action::SendBackup(_)).then_some("backed up a volume")
+}
+
 fn interrupted(cause: &str) -> Recovery {
     Recovery::Interrupted(
         Problem::new(Code::OrderInterrupted, "the order was interrupted").because(cause),
@@ -67,7 +88,6 @@ fn interrupted(cause: &str) -> Recovery {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_proto::v1::order::Action;
     use quorate_proto::v1::{AddMember, ExportJoinMaterial, Install, Order, OrderResult};
 
     const TIMEOUT: Duration = Duration::from_secs(60);
@@ -90,6 +110,41 @@ mod tests {
             Recovery::Forget => "forget",
             Recovery::Nothing => "nothing",
         }
+    }
+
+    #[test]
+    fn a_killed_backup_or_restore_says_so() {
+        let receive = |transfer: &str| {
+            Action::ReceiveVolume(quorate_proto::v1::ReceiveVolume {
+                transfer: transfer.to_owned(),
+                ..Default::default()
+            })
+        };
+        let recovered = |action, unit_active| {
+            let found = HostState {
+                unit_active,
+                sealed_exists: false,
+                now_ms: 1_010_000,
+            };
+            let unit = "u".to_owned();
+            recover(&entry(action, State::Running { unit }), TIMEOUT, found)
+        };
+        for (action, work) in [
+            (Action::SendBackup(Default::default()), "backed up a volume"),
+            (Action::SendVolume(Default::default()), "sent a volume"),
+            (receive("t"), "restored a volume"),
+        ] {
+            assert_eq!(recovered(action.clone(), true), Recovery::Attach);
+            let Recovery::Interrupted(problem) = recovered(action, false) else {
+                panic!("an order that has {work} is started again");
+            };
+            assert_eq!(
+                problem.what,
+                format!("the agent was killed while it {work}")
+            );
+        }
+        // A volume that comes from another node gets a new transfer.
+        assert_eq!(recovered(receive(""), false), Recovery::Rerun);
     }
 
     #[test]

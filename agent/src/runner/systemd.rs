@@ -122,7 +122,7 @@ fn arguments(
     arguments
 }
 
-/// Downloads, imports and backups run beside a serving node.
+/// Downloads, imports and backups run beside a serving node. A disk honors the weight only with a scheduler such as BFQ.
 fn priority(order: &Order) -> Vec<String> {
     let mut properties = Vec::from(Priority::Background.weights().map(str::to_owned));
     properties.push(format!("Nice={}", Priority::Background.nice()));

@@ -155,7 +155,12 @@ fn not_runnable(id: &str, cause: &str) -> Problem {
 
 fn died(job: &Job, verdict: &str) -> Problem {
     let node = job.order.node.as_ref().map_or("NODE", |node| &node.name);
-    Problem::new(Code::OrderInterrupted, "the order ended without a result")
+    let what = match verdict {
+        "signal" => "the agent's process for the order was killed",
+        "oom-kill" => "the agent's process for the order was killed for lack of memory",
+        _ => "the order ended without a result",
+    };
+    Problem::new(Code::OrderInterrupted, what)
         .at(&job.unit)
         .because(format!("systemd reports the unit's result as {verdict}"))
         .next(format!("quorate logs {node}"))

@@ -50,6 +50,13 @@ fn wanted(paths: &Paths) -> Result<Vec<String>, Problem> {
     )
 }
 
+/// The loop must have stopped. A node without nft has no filter.
+pub async fn remove_filter() {
+    if let Err(problem) = nft(&rules::script(&[])).await {
+        tracing::debug!(%problem, "cannot remove the filter of the node ports");
+    }
+}
+
 async fn has_table() -> Result<bool, Problem> {
     let list = Tool::new("nft").args(["list", "tables", "inet"]);
     let tables = list.timeout(LIST_TIMEOUT).ok().await?.stdout;

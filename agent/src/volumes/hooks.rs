@@ -90,17 +90,17 @@ impl Hook {
         let mut cri = Cri::new(paths);
         let ending = exec::run(
             &mut cri,
-            &self.pod_uid,
+            exec::Pod::Uid(&self.pod_uid),
             container,
             &self.command,
             self.timeout,
         );
         let cause = match ending.await {
-            Ending::Exited(0) => return Ok(()),
-            Ending::Exited(code) => format!("it ended with exit code {code}"),
+            Ending::Exited(output) if output.exit_code == 0 => return Ok(()),
+            Ending::Exited(output) => format!("it ended with exit code {}", output.exit_code),
             Ending::TimedOut => format!("it did not end within {} s", self.timeout.as_secs()),
             Ending::NoContainer => "that container is not running".to_owned(),
-            Ending::NotStarted => {
+            Ending::Failed(_) => {
                 "containerd could not run it; the container may lack the program".to_owned()
             }
         };

@@ -26,7 +26,7 @@ pub use records::{
 };
 pub use renew::Requester;
 pub use rotation::agents_locked_out;
-pub use tokens::{NewToken, TokenScope};
+pub use tokens::{MAX_COUNT, NewToken, TokenScope};
 pub use users::MAX_USER_VALIDITY;
 
 use arc_swap::ArcSwap;

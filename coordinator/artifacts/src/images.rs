@@ -56,6 +56,11 @@ fn read(mut file: impl BufRead) -> Result<Images, Flaw> {
         false => Contents::read(file)?,
     };
     let tags = BTreeSet::from_iter([docker::tags(&contents)?, layout::tags(&contents)?].concat());
+    if tags.is_empty() && contents.lacks_end {
+        return Err(Flaw::Truncated(
+            "it ends before its list of images".to_owned(),
+        ));
+    }
     if tags.is_empty() {
         let has_index = contents.has(layout::INDEX) || contents.has(docker::MANIFEST);
         return Err(match !has_index && contents.has_parts_of_images() {

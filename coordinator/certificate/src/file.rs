@@ -46,7 +46,7 @@ pub(crate) struct Contents {
     pub certificates: Vec<Vec<u8>>,
     pub keys: Vec<Key>,
     has_request: bool,
-    encrypted: usize,
+    pub encrypted: usize,
 }
 
 impl Contents {

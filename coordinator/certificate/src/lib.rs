@@ -17,9 +17,11 @@ mod pem;
 mod pkcs12;
 mod site;
 mod traditional;
+mod trusted;
 
 pub use assemble::assemble;
 pub use certificate::{Certificate, Summary};
 pub use error::Error;
 pub use file::to_pem;
 pub use issued::Issued;
+pub use trusted::{TrustedCa, trusted_cas};

@@ -13,10 +13,12 @@ mod groups;
 mod installer;
 mod logs;
 mod node;
+mod notifications;
 mod recovery;
 mod repair;
 #[cfg(test)]
 mod tests;
+mod uninstall;
 mod volume;
 
 use super::exit;
@@ -27,7 +29,8 @@ pub use {
     access::*, apply::*, artifacts::*, certificates::*, cluster::*, common::*, coordinator::*,
 };
 pub use {
-    drill::*, endpoint::*, installer::*, logs::*, node::*, recovery::*, repair::*, volume::*,
+    drill::*, endpoint::*, installer::*, logs::*, node::*, notifications::*, recovery::*,
+    repair::*, uninstall::*, volume::*,
 };
 
 #[derive(Debug, Parser)]
@@ -109,6 +112,9 @@ pub enum Command {
     /// List, reboot, patch, drain, uncordon, remove, replace or revoke nodes; upgrade agents
     #[command(subcommand)]
     Node(NodeCommand),
+    /// Have lasting problems told by mail or a webhook
+    #[command(subcommand)]
+    Notifications(NotificationsCommand),
     /// Remove an etcd member that belongs to no node
     #[command(subcommand, alias = "members")]
     Member(MemberCommand),
@@ -268,8 +274,24 @@ pub enum Command {
     #[command(subcommand)]
     Installer(InstallerCommand),
     /// Show or change the installed application, or make it highly available
+    ///
+    /// See quorate-application(7), and for trouble quorate-support(7).
     #[command(subcommand, alias = "app")]
     Application(ApplicationCommand),
+    /// Remove the cluster, its application and quorate from all machines
+    ///
+    /// Run it with sudo on a coordinator's machine. It shows the plan, asks for the name and
+    /// about the data, and lists what it leaves. Off-site backups always stay.
+    /// See quorate-run-installer(7).
+    ///
+    /// Examples:
+    ///   # Show the plan
+    ///   sudo quorate uninstall --dry-run
+    ///
+    ///   # Remove everything but the data, without a prompt
+    ///   sudo quorate uninstall --keep-data --yes
+    #[command(verbatim_doc_comment)]
+    Uninstall(UninstallArgs),
     /// Create, list or revoke users
     #[command(subcommand, alias = "users")]
     User(UserCommand),

@@ -25,6 +25,10 @@ pub fn read(path: &Path) -> Result<Vec<u8>, Problem> {
     };
     archive.map_err(|error| {
         let what = format!("cannot read the chart {}: {error}", path.display());
+        if error.kind() == io::ErrorKind::FileTooLarge {
+            let next = "an add-on's .tgz file must be smaller than 3 MiB; move its large files into an image";
+            return Problem::new(Code::FileTooLarge, what).next(next);
+        }
         Problem::new(Code::FileUnreadable, what).next(
             "give the path of a chart's directory or .tgz file; a chart in a repository needs repo and version",
         )
@@ -36,8 +40,13 @@ fn read_archive(path: &Path) -> io::Result<Vec<u8>> {
     if metadata.is_dir() {
         return Err(io::Error::other("it has no Chart.yaml"));
     }
-    if !metadata.is_file() || metadata.len() > MAX_MESSAGE_BYTES as u64 {
-        return Err(io::Error::other("it is not a file of at most 4 MiB"));
+    if !metadata.is_file() {
+        return Err(io::Error::other("it is not a file"));
+    }
+    if metadata.len() > MAX_MESSAGE_BYTES as u64 {
+        let size = quorate_text::units::bytes(metadata.len());
+        let what = format!("it has {size}, which is too large");
+        return Err(io::Error::new(io::ErrorKind::FileTooLarge, what));
     }
     fs::read(path)
 }

@@ -12,6 +12,7 @@ pub mod containerd;
 pub mod distribution;
 pub mod helm;
 pub mod images;
+mod logins;
 pub mod packages;
 pub mod registry;
 pub mod render;

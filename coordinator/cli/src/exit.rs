@@ -87,7 +87,9 @@ Man pages (for example, `man 7 quorate-node`):
   Files       quorate-cluster-file(5), quorate-coordinator-file(5)
   Operations  quorate-cluster(7), quorate-endpoint(7), quorate-node(7)
   Failures    quorate-troubleshooting(7), quorate-drill(7), quorate-recovery(7)
-  Monitoring  quorate-metrics(7), quorate-limits(7), quorate-json(7)";
+  Monitoring  quorate-metrics(7), quorate-limits(7), quorate-json(7)
+  Installers  quorate-run-installer(7), quorate-application(7), quorate-support(7)
+  Names       quorate-error-codes(7), quorate-checks(7)";
 
 #[cfg(test)]
 mod tests {

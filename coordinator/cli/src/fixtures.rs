@@ -261,6 +261,7 @@ pub fn nodes() -> ListNodesResponse {
                 certificate_expires_unix: NOW + 86_400,
                 revoked: false,
                 distribution: Distribution::Kubeadm.into(),
+                status: status().clusters[0].nodes.first().cloned(),
             },
             NodeInfo {
                 id: "n2".into(),

@@ -37,8 +37,9 @@ use args::{Cli, Command};
 use clap::Parser;
 use commands::{
     Session, adopt, application, apply, artifacts, backup, certificates, cluster, console,
-    coordinator, credentials, drill, endpoint, import, installer, local, logs, node, operation,
-    recover, removal, repair, snapshot, status, support_bundle, token, user, volume,
+    coordinator, credentials, drill, endpoint, import, installer, local, logs, node, notifications,
+    operation, recover, removal, repair, snapshot, status, support_bundle, token, uninstall, user,
+    volume,
 };
 use context::ContextPaths;
 use exit::Exit;
@@ -129,6 +130,7 @@ async fn run(
         Command::Logs(args) => logs::run(session, args).await,
         Command::SupportBundle(args) => support_bundle::run(session, args).await,
         Command::Console { off } => console::run(session, off).await,
+        Command::Notifications(command) => notifications::run(session, command).await,
         Command::Snapshot(command) => snapshot::run(session, command).await,
         Command::Volume(command) => volume::run(session, command).await,
         Command::Backups(command) => snapshot::backups(session, command).await,
@@ -139,6 +141,7 @@ async fn run(
         Command::Artifacts(command) => artifacts::run(session, command).await,
         Command::Installer(command) => installer::run(session, command).await,
         Command::Application(command) => application::run(session, command).await,
+        Command::Uninstall(args) => Box::pin(uninstall::run(session, args)).await,
         Command::User(command) => user::run(session, command).await,
         Command::Endpoint(command) => endpoint::run(session, command).await,
         Command::Certificates(args) => certificates::run(session, args).await,

@@ -2,6 +2,7 @@
 
 use super::exit::Exit;
 use super::failure::{self, Failure, Outcome};
+use nix::sys::termios::{self, LocalFlags, SetArg, SpecialCharacterIndices};
 use quorate_proto::sync::lock;
 use quorate_proto::v1::{Code, Problem};
 use quorate_system::clock;
@@ -12,6 +13,7 @@ use std::sync::Mutex;
 
 /// The longest accepted answer to a prompt. Any node name fits.
 const MAX_ANSWER: u64 = 1024;
+const CTRL_C: u8 = 3;
 
 pub struct Streams {
     out: Stream,
@@ -147,6 +149,32 @@ impl Streams {
                 Problem::new(Code::InputFailed, error.to_string()).at("standard input")
             })?;
         Ok(answer.trim().to_owned())
+    }
+
+    /// Like [`Self::prompt`], but the terminal does not show what is typed, and spaces are kept.
+    pub fn prompt_secret(&self, question: &str) -> Outcome<String> {
+        let failed =
+            |error: nix::Error| Problem::new(Code::InputFailed, error.to_string()).at("terminal");
+        let usual = termios::tcgetattr(io::stdin()).map_err(failed)?;
+        let mut silent = usual.clone();
+        // A signal would end the program before the echo is back, so Ctrl-C ends the line instead.
+        silent
+            .local_flags
+            .remove(LocalFlags::ECHO | LocalFlags::ISIG);
+        silent.control_chars[SpecialCharacterIndices::VEOL as usize] = CTRL_C;
+        termios::tcsetattr(io::stdin(), SetArg::TCSAFLUSH, &silent).map_err(failed)?;
+        let _ = write!(lock(&self.err.writer), "{question} ");
+        let mut typed = [0; MAX_ANSWER as usize];
+        // A terminal returns one line for each read.
+        let length = lock(&self.input).read(&mut typed);
+        termios::tcsetattr(io::stdin(), SetArg::TCSANOW, &usual).map_err(failed)?;
+        let _ = writeln!(lock(&self.err.writer));
+        match typed[..length.unwrap_or(0)].strip_suffix(b"\n") {
+            Some(line) => Ok(String::from_utf8_lossy(line).into_owned()),
+            None => Err(Problem::new(Code::InputFailed, "no line was entered")
+                .at("terminal")
+                .into()),
+        }
     }
 
     /// Reads all of standard input, for `-f -`.

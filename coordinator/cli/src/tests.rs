@@ -16,3 +16,4 @@ mod paging;
 mod queries;
 mod recover;
 mod removal;
+mod uninstall;

@@ -83,7 +83,7 @@ impl<'a> Watcher<'a> {
         let is_brief =
             self.audience == Audience::Customer && self.args.progress != ProgressMode::Json;
         let view = match is_brief {
-            true => View::for_customer(self.api.streams),
+            true => View::silent(self.api.streams),
             false => View::new(self.api.streams, self.args.progress),
         };
         match self.watch(view, detach).await? {

@@ -4,22 +4,37 @@
 //! the `change` in progress. `draft` takes files, settings and licences, `plan` admits a change, `steps` follows the planner through it,
 //! `start` begins each step's operation or `errand`, and `stop` ends it early. `status` and `activity` describe it all, and `failures`
 //! decides who sees why a change has failed. `keep_data` copies the `volumes` before an update, and `backups` sends them away
-//! from the site. `https` has the host name and its certificate, and `link` finds out whether visitors get in.
+//! from the site. `https` has the host name and its certificate, and `link` finds out whether visitors get in. `workloads` and
+//! `logs` ask the agents what its pods do, and `commands` runs the vendor's commands in them. `comeback` waits for it after a restore.
+//! `history` remembers the changes, `fresh_start` sets a draft back to what runs, and `passwords` generates those that the vendor asks for.
+//! `former_secrets` keeps replaced ones out of support bundles.
 
 mod activity;
 mod backups;
 pub mod change;
 mod cluster_file;
+mod comeback;
+pub mod commands;
 mod describe;
 mod draft;
 mod errand;
+mod expiry;
 mod failures;
+mod former_secrets;
+mod fresh_start;
 mod high_availability;
+mod history;
 mod https;
+mod ingress;
 mod keep_data;
+mod licences;
 mod link;
+pub mod logs;
+mod outbound;
+mod passwords;
 mod plan;
 pub mod record;
+pub mod remedy;
 mod requirements;
 mod start;
 mod status;
@@ -28,8 +43,10 @@ mod stop;
 #[cfg(test)]
 mod tests;
 mod volumes;
+mod workloads;
 
 pub use backups::is_settled;
+pub use failures::is_admin;
 
 use crate::coordinators::Coordinators;
 use quorate_artifacts::Artifacts;
@@ -54,6 +71,9 @@ pub struct Application {
     uploading: Mutex<()>,
     /// The forms that were last shown, with their deployment. They are cached because the status is polled, and making a form unpacks its chart.
     forms: std::sync::Mutex<(Deployment, Vec<ApplicationForm>)>,
+    workloads: workloads::Cache,
+    commands: commands::Running,
+    watched: std::sync::Mutex<Option<comeback::Watched>>,
 }
 
 impl Application {
@@ -73,6 +93,9 @@ impl Application {
             staged: state_dir.join("installer.staged"),
             uploading: Mutex::default(),
             forms: Default::default(),
+            commands: Default::default(),
+            workloads: Default::default(),
+            watched: Default::default(),
         })
     }
 }

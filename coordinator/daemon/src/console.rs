@@ -3,14 +3,16 @@
 //!
 //! `session` guards every route, `pages` show state, and `actions` change it. `view` has what their templates share. Pages are rendered
 //! here; `assets/console.js` only fetches them and sends forms. `application` has the pages of a vendor's application.
-//! `restore` gives claims the data of a restore point.
+//! `restore` gives claims the data of a restore point. `advice` names the buttons that take the place of commands.
 
 mod actions;
 mod add_node;
+mod advice;
 mod application;
 mod credential;
 mod downloads;
 mod drawing;
+mod notifications;
 mod page;
 mod pages;
 mod restore;
@@ -22,7 +24,7 @@ mod view;
 use crate::server::console_access::Opened;
 use crate::server::limits::Limits;
 use crate::server::{self, Components, Connection, listener};
-use application::{backups, data, draft, https, machines, overview, review};
+use application::{backups, data, draft, https, machines, outbound, overview, review, workloads};
 use axum::http::{HeaderValue, Request, header};
 use axum::response::Response;
 use axum::routing::{get, post};
@@ -66,6 +68,7 @@ pub async fn serve(
         coordinators: Arc::clone(&parts.coordinators),
         engine: Arc::clone(&parts.engine),
         restores: Arc::default(),
+        store: Arc::clone(&parts.store),
         shutdown: shutdown.clone(),
         api: server::api(parts, &shutdown),
     });
@@ -114,7 +117,18 @@ fn router(gate: Gate) -> Router {
             get(draft::settings).post(draft::save_settings),
         )
         .route(session::UPLOAD, get(draft::update).post(draft::upload))
+        .route("/application/workloads", get(workloads::summary))
+        .route("/application/workload", get(workloads::show))
+        .route("/application/workload/pods", get(workloads::pods))
+        .route("/application/logs", get(workloads::log))
+        .route("/application/logs/lines", get(workloads::lines))
         .route("/application/discard", post(draft::discard))
+        .route("/application/continue", post(draft::continue_draft))
+        .route("/application/history", get(application::history::show))
+        .route(
+            "/application/passwords",
+            get(application::passwords::offer).post(application::passwords::show),
+        )
         .route("/application/stop", post(overview::stop))
         .route("/application/interrupt", post(overview::interrupt))
         .route("/application/data-directory", post(data::choose_directory))
@@ -131,6 +145,14 @@ fn router(gate: Gate) -> Router {
         .route("/application/backups/now", post(backups::now))
         .route("/application/https", get(https::show).post(https::save))
         .route("/application/https/ca", post(https::download_ca))
+        .route(
+            "/application/outbound",
+            get(outbound::show).post(outbound::save),
+        )
+        .route(
+            "/application/commands/{name}",
+            get(application::commands::show).post(application::commands::run),
+        )
         .route("/application/review", get(review::plan).post(review::run))
         .route(
             "/application/machines",
@@ -152,6 +174,10 @@ fn router(gate: Gate) -> Router {
         .route("/clusters/{name}/restore/progress", get(restore::progress))
         .route("/clusters/{name}/volumes", get(volumes::of_cluster))
         .route(
+            "/clusters/{name}/volumes/grow",
+            get(volumes::grow_form).post(volumes::grow),
+        )
+        .route(
             "/clusters/{name}/add-node",
             get(add_node::form).post(add_node::create),
         )
@@ -162,6 +188,12 @@ fn router(gate: Gate) -> Router {
         .route("/nodes/{name}/logs", get(nodes::logs))
         .route("/operations", get(operations::all))
         .route("/operations/{id}", get(operations::one))
+        .route(
+            "/notifications",
+            get(notifications::show).post(notifications::save),
+        )
+        .route("/notifications/state", get(notifications::state))
+        .route("/notifications/test", post(notifications::test))
         .route("/audit", get(audit::all))
         .route("/actions/{action}", get(actions::plan).post(actions::run))
         .route("/support-bundle", post(downloads::support_bundle))

@@ -4,6 +4,7 @@
 //! - [`server`] has the listeners and gRPC services.
 //! - `backups` takes restore points, and `transfers` relays files between nodes and operators.
 //! - `application` installs and updates a vendor's application.
+//! - `notifications` tells of lasting findings by mail and a webhook.
 //! - `registry` turns pushes into artifacts.
 //! - `coordinators` adds, removes and upgrades the coordinators.
 
@@ -12,6 +13,7 @@ mod backups;
 mod console;
 mod coordinators;
 mod metrics;
+mod notifications;
 mod registry;
 pub mod serve;
 pub mod server;

@@ -8,6 +8,7 @@ pub mod standby;
 use crate::application::Application;
 use crate::backups::{Backups, Sources};
 use crate::coordinators::{self, Coordinators, Leading, State};
+use crate::notifications::Notifications;
 use crate::server::console_access::ConsoleAccess;
 use crate::server::{self, AgentRuntime, Components};
 use crate::{console, metrics};
@@ -190,6 +191,7 @@ impl Daemon {
             config: Arc::new(config.clone()),
         });
         let parts = Components {
+            notifications: Notifications::new(Arc::clone(&coordinators)),
             application: Application::new(
                 Arc::clone(&engine),
                 Arc::clone(&artifacts),
@@ -278,6 +280,7 @@ async fn lead(parts: Components) {
         tasks.spawn(Arc::clone(&parts.coordinators).follow_upgrades());
         tasks.spawn(Arc::clone(&parts.application).run());
         tasks.spawn(Arc::clone(&parts.backups).run());
+        tasks.spawn(Arc::clone(&parts.notifications).run());
         parts.engine.operate(parts.coordinators.clone())
     });
     parts.epoch.superseded().await;

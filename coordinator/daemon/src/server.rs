@@ -1,6 +1,6 @@
 //! The two TLS listeners and their gRPC services: `agent`, `operator`, `standby` and `enrollment`.
 //!
-//! A connection passes through `listener` (TLS handshake), `connection` (identity), `http2` and `authorize` (the table of roles).
+//! A connection passes through `listener` (TLS handshake), `connection` (identity), `http2` and `gate`, which applies the table of roles in `authorize`.
 
 mod agent;
 mod agent_package;
@@ -9,6 +9,7 @@ pub mod authorize;
 mod connection;
 pub mod console_access;
 mod enrollment;
+pub mod gate;
 mod http1;
 mod http2;
 pub(crate) mod limits;
@@ -27,11 +28,12 @@ pub use status::{problem, to_status};
 use crate::application::Application;
 use crate::backups::Backups;
 use crate::coordinators::Coordinators;
+use crate::notifications::Notifications;
 use crate::transfers::Transfers;
 use agent::AgentService;
-use authorize::Authorized;
 use console_access::ConsoleAccess;
 use enrollment::EnrollmentService;
+use gate::Authorized;
 use http2::ConnectionSettings;
 use limits::Limits;
 use operator::OperatorService;
@@ -86,6 +88,7 @@ pub struct Components {
     pub backups: Arc<Backups>,
     pub console: Arc<ConsoleAccess>,
     pub coordinators: Arc<Coordinators>,
+    pub notifications: Arc<Notifications>,
     pub application: Arc<Application>,
 }
 

@@ -510,9 +510,9 @@ pub async fn reply(session: &mut TestSession, text: &str) -> LogQuery {
         page: Some(LogPage {
             lines: vec![line],
             cursor: text.to_owned(),
-            truncated: false,
+            ..LogPage::default()
         }),
-        problem: None,
+        ..LogReply::default()
     };
     session.send(FromAgent::LogReply(Box::new(reply))).await;
     query

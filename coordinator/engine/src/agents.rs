@@ -2,16 +2,19 @@
 
 pub mod bridge;
 pub mod gate;
+pub mod query;
 
 use quorate_access::sessions::Share;
 use quorate_artifacts::Platform;
+use quorate_proto::coordinators::agent_status;
 use quorate_proto::limits::{AGENT_PACKAGE, PROTOCOL};
 use quorate_proto::v1::{
-    CoordinatorMessage, EtcdView, HostFacts, KubeView, Markers, NodeReport, OrderDone,
-    OrderProgress, Problem,
+    Code, CoordinatorMessage, EtcdView, HostFacts, KubeView, LogQuery, LogReply, Markers,
+    NodeReport, OrderDone, OrderProgress, Problem,
 };
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use tokio::sync::oneshot;
 
 /// The agents of a cluster, by the names of their nodes.
 pub type AgentStates = BTreeMap<String, AgentState>;
@@ -91,8 +94,21 @@ pub trait Agents: Send + Sync + 'static {
     fn get(&self, name: &str) -> Option<AgentState>;
     /// Never blocks. Fails if the agent is disconnected or its queue is full, and the caller then retries later.
     fn send(&self, name: &str, message: CoordinatorMessage) -> Result<(), Problem>;
+    /// Sends a query. The receiver fails if the session ends before the reply. Modelled agents answer none.
+    fn query(&self, name: &str, _query: LogQuery) -> Result<oneshot::Receiver<LogReply>, Problem> {
+        Err(away(name, "it answers no queries"))
+    }
     /// Revokes this identity and ends its session, unless it is already revoked or the name was enrolled again.
     async fn revoke(&self, who: &str, name: &str, node_id: &str) -> Result<(), Problem>;
+}
+
+fn away(node: &str, cause: impl Into<String>) -> Problem {
+    Problem::new(Code::AgentAway, format!("cannot reach the agent of {node}"))
+        .because(cause)
+        .next(format!(
+            "check that the machine is up; then, {}",
+            agent_status(node)
+        ))
 }
 
 #[derive(Debug)]

@@ -29,6 +29,7 @@ pub mod removal;
 pub mod renewal;
 pub mod repair;
 pub mod shutdown;
+mod subject;
 mod update;
 pub mod volumes;
 

@@ -24,7 +24,8 @@ use quorate_proto::mask::Secrets;
 use quorate_proto::sync::lock;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{
-    CheckLine, Code, CoordinatorMessage, Delivery, Order, OrderDone, Problem, coordinator_message,
+    CheckLine, Code, CoordinatorMessage, Delivery, Finding, Order, OrderDone, Problem,
+    coordinator_message,
 };
 use quorate_state::artifacts::ArtifactChoice;
 use quorate_state::backups::SiteReport;
@@ -84,6 +85,10 @@ pub struct Shared {
     pub checked: PerCluster<Checked>,
     /// Why the link of the vendor's application did not answer when it was last tried.
     pub link_failure: Mutex<Option<CheckLine>>,
+    /// When the licence of the vendor's application expires, in Unix seconds, with the name of its cluster.
+    pub licence_expiry: Mutex<Option<(String, i64)>>,
+    /// The finding of each channel of the notifications. Every cluster shows them.
+    pub channels: Mutex<Vec<Finding>>,
     pub timers: PerCluster<Timers>,
     /// The last answer to a storage check.
     pub storage: PerCluster<StorageCheck>,
@@ -151,6 +156,8 @@ impl Shared {
             cache: ClusterCache::default(),
             checked: PerCluster::default(),
             link_failure: Mutex::default(),
+            licence_expiry: Mutex::default(),
+            channels: Mutex::default(),
             timers: PerCluster::default(),
             storage: PerCluster::default(),
             snapshot_failures: PerCluster::default(),

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Deref, DerefMut};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 
 const REPORT_INTERVAL: Duration = Duration::from_millis(500);
 /// Once neither the test nor an order has touched the nodes for this long, they report about as rarely as idle agents do. Every report
@@ -90,6 +90,8 @@ pub struct State {
     model: Model<Agent>,
     touched_ms: u64,
     pub events: Option<mpsc::Sender<AgentEvent>>,
+    /// The model has no logs, so a test that reads some sends the queries to these agents.
+    pub queried: Option<Arc<dyn Agents>>,
 
     // What has happened
     /// The node and the kind of each order that was delivered.
@@ -290,6 +292,12 @@ impl Agents for World {
             version: node.version.unwrap_or("test").to_owned(),
             protocol: node.protocol.unwrap_or(PROTOCOL),
         })
+    }
+
+    fn query(&self, name: &str, query: LogQuery) -> Result<oneshot::Receiver<LogReply>, Problem> {
+        let queried = self.lock().queried.clone();
+        let silent = || Problem::new(Code::AgentAway, "the agent is silent");
+        queried.ok_or_else(silent)?.query(name, query)
     }
 
     fn send(&self, name: &str, message: CoordinatorMessage) -> Result<(), Problem> {

@@ -1,7 +1,18 @@
 //! A release with the customer's settings and licence, and the add-ons and attachments that it becomes (pure).
 
+mod outbound;
+mod passwords;
+mod reserved;
+#[cfg(test)]
+mod tests;
+
+pub use passwords::{Password, Passwords, new_password};
+pub use reserved::{Reserved, Source};
+
 use crate::form::{self, Form};
+use crate::inputs::{self, Inputs};
 use crate::licence::{self, Licence};
+use crate::outbound::Outbound;
 use data_encoding::BASE64;
 use quorate_proto::v1::{
     ApplicationChart, ApplicationForm, ApplicationRelease, ArtifactRef, Code, Problem,
@@ -31,6 +42,18 @@ pub struct Deployment {
     pub images_replaced_in: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub https: Option<Site>,
+    #[serde(skip_serializing_if = "quorate_proto::is_default")]
+    pub ingress: IngressChoices,
+    #[serde(skip_serializing_if = "quorate_proto::is_default")]
+    pub outbound: Outbound,
+}
+
+/// The customer's settings of Traefik. Each is `None` if the customer has not chosen.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct IngressChoices {
+    pub trusted_proxies: Option<Vec<String>>,
+    pub access_log: Option<bool>,
 }
 
 /// The customer's host name.
@@ -49,6 +72,9 @@ pub struct Settings {
     pub values: Value,
     /// The dotted paths that were secret when they were set. They stay so under a later schema.
     pub secrets: BTreeSet<String>,
+    /// The dotted paths of the passwords that quorate has generated, and that nobody has replaced.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub generated: BTreeSet<String>,
 }
 
 impl Deployment {
@@ -73,10 +99,16 @@ impl Deployment {
         for (path, content) in &mut rest.release.attachments {
             attachments.insert(path.clone(), std::mem::take(content));
         }
+        let objects = self.objects();
+        let mut namespaces = BTreeSet::new();
         for chart in &mut rest.release.charts {
+            let named = Vec::from_iter(objects.iter().filter(|object| object.is_named_by(chart)));
+            if !named.is_empty() && namespaces.insert(outbound::namespace(chart).to_owned()) {
+                addons.push(self.attach_objects(outbound::namespace(chart), &objects, attachments));
+            }
             attachments.insert(
                 secrets_path(&path(&chart.name, "chart.tgz")),
-                self.secrets_of(&chart.name).join("\n"),
+                self.secrets_given_to(chart).join("\n"),
             );
             let mut documents = self.vendor_values(chart);
             let mut values = yaml(&self.values(chart)?);
@@ -85,6 +117,11 @@ impl Deployment {
                 values += &format!("\n# images of {}\n", json!(version));
             }
             documents.push(values);
+            for object in named {
+                documents
+                    .iter_mut()
+                    .for_each(|text| *text = object.named_in(text));
+            }
             // With it in their names, an earlier export cannot name only some of the files and so drop the settings.
             let count = documents.len();
             let mut add = |file: &str, content: String| {
@@ -128,8 +165,19 @@ impl Deployment {
     /// This application on the cluster of another release. Kubernetes and its add-ons never go back with the charts.
     pub fn on(mut self, cluster: &ApplicationRelease) -> Self {
         self.release.cluster_file.clone_from(&cluster.cluster_file);
-        self.release.attachments.clone_from(&cluster.attachments);
+        let own = &mut self.release.attachments;
+        own.retain(|path, _| inputs::belongs_to_charts(path));
+        let of_cluster = cluster.attachments.clone().into_iter();
+        own.extend(of_cluster.filter(|(path, _)| !inputs::belongs_to_charts(path)));
         self
+    }
+
+    /// The release as it is before the customer has answered anything.
+    pub fn unanswered(&self) -> Self {
+        Deployment {
+            release: self.release.clone(),
+            ..Deployment::default()
+        }
     }
 
     pub fn licence(&self) -> Result<Option<Licence>, Problem> {
@@ -159,6 +207,9 @@ impl Deployment {
                 !all.get(path)
                     .is_some_and(|value| value.is_null() || value == "")
             });
+            let before = leaves(&stored.values, "");
+            let is_unchanged = |path: &String| all.get(path) == before.get(path);
+            stored.generated.retain(is_unchanged);
             stored.values = values;
             let secrets = BTreeSet::from_iter(patched.form(chart)?.1.secrets);
             patched
@@ -182,35 +233,10 @@ impl Deployment {
             .collect()
     }
 
-    /// The settings with the host name, and with the licence, which no setting can stand in for.
-    fn values(&self, chart: &ApplicationChart) -> Result<Value, Problem> {
-        let mut values = self.settings_of(&chart.name);
-        remove(&mut values, &chart.licence_path);
-        let hostname = self.https.as_ref().map(|site| json!(site.hostname));
-        let licence = self.licence()?.map(|licence| licence.values());
-        for (path, value) in [
-            (&chart.hostname_path, hostname),
-            (&chart.licence_path, licence),
-        ] {
-            if let Some(value) = value.filter(|_| !path.is_empty()) {
-                let nested = path
-                    .rsplit('.')
-                    .fold(value, |inner, key| json!({ key: inner }));
-                form::merge(&mut values, &nested);
-            }
-        }
-        Ok(values)
-    }
-
-    /// The chart's form, and what may be shown of it.
-    pub fn form(&self, chart: &ApplicationChart) -> Result<(Form, ApplicationForm), Problem> {
+    /// The chart's own values with the vendor's. They include those of its subcharts, as when Helm validates them.
+    pub fn defaults(&self, chart: &ApplicationChart) -> Value {
         let mut packed = chart.chart.clone().unwrap_or_default();
         packed.values = self.vendor_values(chart);
-        let archive = BASE64.decode(packed.archive.as_bytes()).unwrap_or_default();
-        let schema =
-            charts::file(&archive[..], |path| path == "values.schema.json").unwrap_or_default();
-        let schema = input::decode_lossy(&schema);
-        // Helm validates a chart with the defaults of its subcharts.
         let mut all = charts::values(&packed);
         let own = all
             .pop()
@@ -219,13 +245,25 @@ impl Deployment {
         let subcharts = all
             .into_iter()
             .filter_map(|(key, values)| Some((key?, values)));
-        let mut defaults = Value::Object(own.into_iter().chain(subcharts).collect());
+        Value::Object(own.into_iter().chain(subcharts).collect())
+    }
+
+    /// The chart's form, and what may be shown of it.
+    pub fn form(&self, chart: &ApplicationChart) -> Result<(Form, ApplicationForm), Problem> {
+        let archive = chart.chart.as_ref().map_or("", |packed| &packed.archive);
+        let archive = BASE64.decode(archive.as_bytes()).unwrap_or_default();
+        let schema =
+            charts::file(&archive[..], |path| path == "values.schema.json").unwrap_or_default();
+        let schema = input::decode_lossy(&schema);
+        let mut defaults = self.defaults(chart);
+        let inputs = Inputs::of(&self.release, chart);
         let form = Form::new(&schema, &defaults).map_err(|cause| {
             Problem::new(Code::RefusedApplication, "the chart's schema is invalid")
                 .next("ask the vendor for a corrected file")
                 .at(&chart.name)
                 .because(cause)
         })?;
+        let form = form.described(&inputs.described);
         let mut settings = self.settings_of(&chart.name);
         let mut secrets = form.withhold(&mut settings);
         let earlier = self
@@ -239,6 +277,8 @@ impl Deployment {
             }
         }
         form.withhold(&mut defaults);
+        let reserved = self.reserved(chart).into_iter();
+        let stored = self.settings.get(&chart.name).into_iter();
         let shown = ApplicationForm {
             chart: chart.name.clone(),
             schema,
@@ -246,7 +286,10 @@ impl Deployment {
             fields: chart.fields.clone(),
             settings: settings.to_string(),
             secrets,
-            licence_path: chart.licence_path.clone(),
+            licence_path: String::from_iter(inputs.licence.first().map(ToString::to_string)),
+            reserved_paths: reserved.map(|it| it.path.to_string()).collect(),
+            described: inputs.described,
+            generated: stored.flat_map(|it| it.generated.clone()).collect(),
         };
         Ok((form, shown))
     }
@@ -257,11 +300,17 @@ impl Deployment {
             .0
             .validate(&self.values(chart)?)
             .into_iter();
-        Ok(Vec::from_iter(problems.map(|problem| SettingProblem {
-            chart: chart.name.clone(),
-            path: problem.path,
-            message: problem.message,
-        })))
+        let reserved = self.reserved(chart);
+        let explained = |problem: form::Problem| {
+            let covering = reserved.iter().find(|it| it.covers(&problem.path));
+            let origin = covering.map(|it| format!(", and comes from {}", it.origin()));
+            SettingProblem {
+                chart: chart.name.clone(),
+                path: problem.path,
+                message: problem.message + &origin.unwrap_or_default(),
+            }
+        };
+        Ok(problems.map(explained).collect())
     }
 
     /// The texts in the secret settings.
@@ -269,28 +318,54 @@ impl Deployment {
         self.settings
             .keys()
             .flat_map(|chart| self.secrets_of(chart))
+            .chain(self.outbound.secrets())
             .collect()
     }
 
-    fn secrets_of(&self, name: &str) -> Vec<String> {
-        let Settings {
-            values,
-            mut secrets,
-        } = self.settings.get(name).cloned().unwrap_or_default();
-        if let Some(Ok((_, shown))) = self.chart(name).map(|chart| self.form(chart)) {
-            secrets.extend(shown.secrets);
+    /// The chart's own secrets, the proxy's password, and those that it gets as copies from other charts.
+    fn secrets_given_to(&self, chart: &ApplicationChart) -> Vec<String> {
+        let mut secrets = self.secrets_of(&chart.name);
+        secrets.extend(self.outbound.secrets());
+        for Reserved { source, value, .. } in self.reserved(chart) {
+            if let (Source::Setting { chart: owner, .. }, Some(value)) = (source, value)
+                && owner != chart.name
+            {
+                let copied = Vec::from_iter(leaves(&value, "").values().map(text));
+                let of_owner = self.secrets_of(&owner).into_iter();
+                secrets.extend(of_owner.filter(|secret| copied.contains(secret)));
+            }
         }
-        let mut all = leaves(&values, "");
+        secrets
+    }
+
+    fn secrets_of(&self, name: &str) -> Vec<String> {
+        let stored = self.settings.get(name).into_iter();
+        let mut paths = Vec::from_iter(stored.flat_map(|it| it.secrets.clone()));
+        if let Some(Ok((_, shown))) = self.chart(name).map(|chart| self.form(chart)) {
+            paths.extend(shown.secrets);
+        }
+        self.texts_at(name, &paths)
+    }
+
+    /// The texts and numbers in a chart's settings at and beneath these dotted paths.
+    pub fn texts_at(&self, chart: &str, paths: &[String]) -> Vec<String> {
+        let mut all = leaves(&self.settings_of(chart), "");
         all.retain(|path, value| {
             (value.is_string() || value.is_number())
-                && secrets
-                    .iter()
-                    .any(|secret| format!("{path}.").starts_with(&format!("{secret}.")))
+                && paths.iter().any(|outer| is_within(path, outer))
         });
-        all.values()
-            .map(|value| value.as_str().map_or(value.to_string(), str::to_owned))
-            .collect()
+        all.values().map(text).collect()
     }
+}
+
+fn text(value: &Value) -> String {
+    value.as_str().map_or(value.to_string(), str::to_owned)
+}
+
+/// Whether the dotted path is `outer`, or beneath it.
+pub fn is_within(path: &str, outer: &str) -> bool {
+    path.strip_prefix(outer)
+        .is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
 }
 
 /// The `old` archives that have a tag for which the `new` ones bring another archive.

@@ -2,13 +2,17 @@
 //!
 //! Nothing is fetched. A `$ref` that leads out of the file accepts any value.
 
+mod described;
 mod field;
 mod schema;
 #[cfg(test)]
 mod tests;
 mod validate;
 
+use crate::path::{Step, ValuePath};
+use described::Described;
 pub use field::{Field, Kind, mark_saved};
+use quorate_proto::v1::{ApplicationForm, FormField};
 use schema::{Schema, Shape};
 use serde_json::{Map, Value};
 pub use validate::Problem;
@@ -21,15 +25,36 @@ const MAX_DEPTH: usize = 12;
 pub struct Form {
     schema: Schema,
     defaults: Value,
+    described: Described,
+    /// The defaults have a null in place of each secret, and of each list that holds one.
+    lacks_secrets: bool,
 }
 
 /// A value on the way from the root to a field.
 struct Level<'a> {
+    /// An entry of a list has the key of the list.
     key: &'a str,
+    index: Option<usize>,
     shape: Shape<'a>,
     default: Option<&'a Value>,
     /// It has a default, or the schema requires it.
     expected: bool,
+}
+
+impl Level<'_> {
+    fn step(&self) -> Step {
+        let key = || Step::Key(self.key.to_owned());
+        self.index.map_or_else(key, Step::Index)
+    }
+
+    fn title(&self) -> String {
+        let own = self.shape.text("title").filter(|title| *title != self.key);
+        match (self.index, own) {
+            (Some(index), _) => (index + 1).to_string(),
+            (None, Some(title)) => title.to_owned(),
+            (None, None) => field::words(self.key),
+        }
+    }
 }
 
 impl Form {
@@ -38,14 +63,44 @@ impl Form {
         Ok(Form {
             schema: Schema::parse(schema)?,
             defaults: Value::Object(defaults.as_object().cloned().unwrap_or_default()),
+            described: Described::default(),
+            lacks_secrets: false,
         })
     }
 
-    /// The fields at and beneath the dotted paths in `shown`, or all if there are none, in the vendor's order.
+    /// Adds what `installer.yaml` says about the fields.
+    pub fn described(self, fields: &[FormField]) -> Self {
+        Form {
+            described: Described::new(fields),
+            ..self
+        }
+    }
+
+    /// The fields that a customer is asked for. They exclude what quorate sets, and a list in which it sets something.
+    pub fn offered(shown: &ApplicationForm) -> Result<Vec<Field>, String> {
+        let defaults = serde_json::from_str(&shown.defaults).unwrap_or_default();
+        let form = Form {
+            lacks_secrets: true,
+            ..Form::new(&shown.schema, &defaults)?
+        };
+        let mut fields = form.described(&shown.described).fields(&shown.fields)?;
+        for path in &shown.reserved_paths {
+            let path: ValuePath = path.parse()?;
+            let in_list = path.list().is_some();
+            let is_reserved = |field: &Field| {
+                field.path.is_within(&path) || in_list && path.is_within(&field.path)
+            };
+            fields.retain(|field| !is_reserved(field));
+        }
+        Ok(fields)
+    }
+
+    /// The fields at and beneath the paths in `shown`, or all if there are none, in the vendor's order.
     pub fn fields(&self, shown: &[String]) -> Result<Vec<Field>, String> {
         let mut fields = Vec::new();
         let mut trail = vec![Level {
             key: "",
+            index: None,
             shape: self.schema.shape(),
             default: Some(&self.defaults),
             expected: true,
@@ -55,7 +110,12 @@ impl Form {
         }
         for path in shown {
             let before = fields.len();
-            self.collect(&mut trail, path, &mut fields)?;
+            let parsed = path.parse::<ValuePath>().ok();
+            let dotted = parsed.as_ref().map_or(path.clone(), ValuePath::dotted);
+            self.collect(&mut trail, &dotted, &mut fields)?;
+            if fields.len() == before {
+                fields.extend(parsed.and_then(|path| self.without_default(path)));
+            }
             if fields.len() == before {
                 return Err(format!("the chart has no setting {path}"));
             }
@@ -68,7 +128,34 @@ impl Form {
             let name = field.name();
             field.required |= refused.iter().any(|problem| problem.concerns(&name));
         }
+        for field in &mut fields {
+            self.described.apply(field);
+        }
         Ok(fields)
+    }
+
+    /// A text field for a value that the defaults lack. Either the vendor describes it, or it is in a list that holds a secret.
+    fn without_default(&self, path: ValuePath) -> Option<Field> {
+        let is_known = match path.list() {
+            Some(list) => self.lacks_secrets && list.get(&self.defaults).is_null(),
+            None => self.described.has(&path),
+        };
+        let name = path.steps().last()?.name();
+        let secret = path.list().is_some() || self.schema.shape().is_secret(&name, true);
+        let mut titles = Vec::from_iter(path.steps().iter().map(|it| field::words(&it.name())));
+        let title = titles.pop()?;
+        is_known.then(|| Field {
+            group: titles.join(" / "),
+            title,
+            description: String::new(),
+            kind: Kind::Text,
+            required: false,
+            secret,
+            generated: false,
+            default: Value::Null,
+            suggested: Value::Null,
+            path,
+        })
     }
 
     /// `wanted` is what is left of the path that was asked for.
@@ -108,6 +195,7 @@ impl Form {
             let default = level.default.and_then(|value| value.get(key));
             let child = Level {
                 key,
+                index: None,
                 shape: level.shape.property(key),
                 default,
                 expected: default.is_some_and(|value| !value.is_null())
@@ -115,7 +203,20 @@ impl Form {
             };
             Some((child, rest))
         });
-        let children = Vec::from_iter(children);
+        let mut children = Vec::from_iter(children);
+        let (first, rest) = wanted.split_once('.').unwrap_or((wanted, ""));
+        if let Ok(index) = first.parse::<usize>()
+            && let Some(entry) = level.default.and_then(|list| list.get(index))
+        {
+            let child = Level {
+                key: level.key,
+                index: Some(index),
+                shape: level.shape.items(),
+                default: Some(entry),
+                expected: true,
+            };
+            children.push((child, rest));
+        }
         for (child, rest) in children {
             trail.push(child);
             self.collect(trail, rest, fields)?;
@@ -127,13 +228,6 @@ impl Form {
     fn field(&self, above: &[Level<'_>], level: &Level<'_>) -> Field {
         let shape = &level.shape;
         let parents = above.iter().skip(1);
-        let title = |level: &Level<'_>| {
-            level
-                .shape
-                .text("title")
-                .filter(|title| *title != level.key)
-                .map_or_else(|| field::words(level.key), str::to_owned)
-        };
         let offered = level.default.is_none() && above.iter().all(|outer| outer.expected);
         let suggested = shape.first("default").filter(|_| offered);
         let kind = Kind::of(shape, level.default.or(suggested));
@@ -146,19 +240,16 @@ impl Form {
             matches!(kind, Kind::Text | Kind::Paragraph | Kind::TextOrNumber),
         );
         Field {
-            path: parents
-                .clone()
-                .chain([level])
-                .map(|level| level.key.to_owned())
-                .collect(),
-            group: Vec::from_iter(parents.clone().map(title)).join(" / "),
-            title: title(level),
+            path: parents.clone().chain([level]).map(Level::step).collect(),
+            group: Vec::from_iter(parents.clone().map(Level::title)).join(" / "),
+            title: level.title(),
             description: shape.text("description").unwrap_or_default().to_owned(),
             required: level.default.is_none() && level.expected,
             secret: secret
                 || parents
                     .clone()
                     .any(|outer| outer.shape.is_secret(outer.key, false)),
+            generated: false,
             default: level.default.cloned().unwrap_or_default(),
             suggested: suggested.cloned().unwrap_or_default(),
             kind,
@@ -171,7 +262,12 @@ impl Form {
         if !values.is_null() {
             merge(&mut all, values);
         }
-        validate::problems(&self.schema, &all)
+        let mut problems = validate::problems(&self.schema, &all);
+        for lacking in self.described.lacking(values) {
+            problems.retain(|problem| problem.path != lacking.path);
+            problems.push(lacking);
+        }
+        problems
     }
 
     /// Like [`merge`], but keeps a null where there is a default, because that makes Helm remove it.
@@ -183,6 +279,7 @@ impl Form {
     pub fn withhold(&self, values: &mut Value) -> Vec<String> {
         let mut paths = Vec::new();
         withhold(&self.schema.shape(), "", values, "", &mut paths);
+        self.described.withhold(values, &mut paths);
         paths
     }
 }
@@ -217,6 +314,7 @@ fn withhold(shape: &Shape<'_>, key: &str, value: &mut Value, path: &str, paths: 
 }
 
 /// Merges mappings key by key, and replaces anything else. A null removes its key, and with it a mapping that it leaves empty.
+/// A mapping whose keys are indexes changes those entries of a list.
 pub fn merge(under: &mut Value, over: &Value) {
     merge_above(&Value::Null, under, over);
 }
@@ -226,6 +324,10 @@ fn merge_above(defaults: &Value, under: &mut Value, over: &Value) {
         *under = over.clone();
         return;
     };
+    if let Some(list) = with_entries(defaults, under, changes) {
+        *under = Value::Array(list);
+        return;
+    }
     let mut entries = under
         .as_object_mut()
         .map(std::mem::take)
@@ -239,4 +341,22 @@ fn merge_above(defaults: &Value, under: &mut Value, over: &Value) {
         }
     }
     *under = Value::Object(entries);
+}
+
+/// The list after the `changes` of its entries. `None` unless there is a list, and each key is one of its indexes.
+fn with_entries(
+    defaults: &Value,
+    under: &Value,
+    changes: &Map<String, Value>,
+) -> Option<Vec<Value>> {
+    let list = under.as_array().or(defaults.as_array());
+    let mut list = list.filter(|_| !changes.is_empty())?.clone();
+    for (key, change) in changes {
+        let index: usize = key.parse().ok()?;
+        while list.len() <= index {
+            list.push(defaults.get(list.len())?.clone());
+        }
+        merge(&mut list[index], change);
+    }
+    Some(list)
 }

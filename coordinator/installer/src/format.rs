@@ -16,7 +16,7 @@ const LAUNCHER: &str = include_str!("launcher.sh");
 const LAUNCHER_BYTES: usize = 4096;
 const RELEASE_START: usize = LAUNCHER_BYTES + size_of::<u32>();
 /// Leaves room in a message for the customer's settings and nodes.
-const MAX_RELEASE_BYTES: usize = 3 * 1024 * 1024;
+pub const MAX_RELEASE_BYTES: usize = 3 * 1024 * 1024;
 const BLOCK_BYTES: u64 = 256 * 1024;
 
 #[derive(Clone, Debug)]
@@ -26,14 +26,22 @@ pub struct Installer {
     pub offsets: Vec<u64>,
 }
 
+/// The refusal of a release that is larger than [`MAX_RELEASE_BYTES`].
+pub fn too_large(cause: String) -> Problem {
+    let what = "the charts, the add-ons and the icon do not fit in an installer's 3 MiB";
+    Problem::new(Code::FileTooLarge, what)
+        .because(format!(
+            "{cause}; a chart takes a third more than its .tgz file"
+        ))
+        .next("move large files from the charts into images, or list them in .helmignore")
+}
+
 pub fn head(release: &ApplicationRelease, key: &SigningKey) -> Result<Vec<u8>, Problem> {
     let length = release.encoded_len();
     if length > MAX_RELEASE_BYTES {
-        let what = format!(
-            "the charts, add-ons, icon and list of artifacts take {length} bytes; the limit is 3 MiB"
-        );
-        return Err(Problem::new(Code::FileTooLarge, what)
-            .next("move large files from the charts into images"));
+        return Err(too_large(format!(
+            "with the list of artifacts, they take {length} bytes"
+        )));
     }
     let mut content = launcher(release, (RELEASE_START + length + SEAL_BYTES) as u64).into_bytes();
     content.resize(LAUNCHER_BYTES, b'\n');
@@ -98,6 +106,11 @@ pub fn verify(mut file: impl Read) -> Result<Installer, Problem> {
     }
 }
 
+/// Verifies the script and the release, and reads no artifact. It returns no offsets, so that no unverified artifact can be used.
+pub fn verify_head(mut file: impl Read) -> Result<ApplicationRelease, Problem> {
+    read_head(&mut file).map(|(release, _)| release)
+}
+
 /// Also returns the head's length.
 fn read_head(file: &mut impl Read) -> Result<(ApplicationRelease, u64), Problem> {
     let mut head = Vec::new();
@@ -147,6 +160,19 @@ fn unreadable(error: io::Error) -> Problem {
 mod tests {
     use super::*;
     use crate::testing::{file, key};
+
+    #[test]
+    fn the_head_is_verified_without_the_artifacts() {
+        let file = file(1, ApplicationRelease::default(), &[b"first"]);
+        let whole = verify(&file[..]).unwrap();
+        let head = &file[..whole.offsets[0] as usize];
+        assert_eq!(verify_head(head).unwrap(), whole.release);
+        for at in [MAGIC.len(), RELEASE_START, head.len() - 1] {
+            let mut altered = head.to_vec();
+            altered[at] ^= 1;
+            assert!(verify_head(&altered[..]).is_err(), "{at}");
+        }
+    }
 
     #[test]
     fn no_byte_can_be_changed_removed_or_added_and_no_other_vendor_claimed() {

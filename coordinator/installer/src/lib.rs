@@ -1,18 +1,23 @@
 //! A vendor's installer: one signed file with an application, its cluster and everything that they need.
 //!
 //! `format` writes and verifies the file, and `key` signs it and each [`licence`]. A [`form`] has the settings of one chart, and a
-//! [`deployment`] is a release with the customer's settings and licence.
+//! [`deployment`] is a release with the customer's settings and licence. [`inputs`] has what the vendor says about a chart's values, each by its [`path`].
+//! [`commands`] are what the vendor lets an admin run in a pod.
 
+pub mod commands;
 pub mod deployment;
 pub mod form;
 mod format;
+pub mod inputs;
 mod key;
 pub mod licence;
+pub mod outbound;
+pub mod path;
 #[cfg(any(test, feature = "testing"))]
 #[allow(clippy::unwrap_used)]
 pub mod testing;
 
-pub use format::{Installer, MAGIC, head, open, verify};
+pub use format::{Installer, MAGIC, MAX_RELEASE_BYTES, head, open, too_large, verify, verify_head};
 pub use key::SigningKey;
 pub use licence::Licence;
 

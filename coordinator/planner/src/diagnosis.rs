@@ -4,16 +4,18 @@
 mod causes;
 mod checked;
 mod cluster;
+mod disk;
 mod endpoint;
 mod entrances;
 mod evidence;
 mod finding;
+mod licence;
 mod nodes;
 mod orphans;
 #[cfg(test)]
 mod tests;
 
-pub use checked::Checked;
+pub use checked::{Checked, UNLISTED_HOSTS};
 pub use evidence::{Evidence, OtherVersion, has_frozen_pods, since};
 pub use finding::{Finding, Id};
 
@@ -25,10 +27,23 @@ pub struct Diagnosis {
     /// Every check, including those that pass. Failures come first, and causes before their consequences.
     pub checks: Vec<Finding>,
     notices: Vec<Finding>,
-    is_expected_to_work: bool,
+    /// It is false while the cluster is forming or stopped.
+    pub is_expected_to_work: bool,
 }
 
 impl Diagnosis {
+    /// Links these findings to their causes.
+    #[cfg(test)]
+    pub(crate) fn of(health: Health, mut checks: Vec<Finding>) -> Self {
+        causes::link(&mut checks);
+        Diagnosis {
+            health,
+            checks,
+            notices: Vec::new(),
+            is_expected_to_work: true,
+        }
+    }
+
     /// The checks that are false or unknown. A cluster that is forming or stopped has none.
     pub fn conditions(&self) -> impl Iterator<Item = &Finding> {
         let checks = self.checks.iter();
@@ -45,6 +60,11 @@ pub fn diagnose(evidence: &Evidence<'_>) -> Diagnosis {
     let outage = evidence.stage.or(cluster::outage(evidence.cx.facts));
     let of_cluster = (cluster::findings(evidence).into_iter())
         .chain(entrances::findings(evidence))
+        .chain(
+            evidence
+                .licence_expires_unix
+                .map(|it| licence::finding(it, evidence.cx.now)),
+        )
         .chain(orphans::findings(evidence))
         .chain(endpoint::findings(evidence));
     let (notices, reported) = (of_cluster.map(|it| Finding::new(None, it)))

@@ -27,6 +27,7 @@
 //!
 //! [`coordinators`] stands beside these layers, and decides the operations on the coordinators themselves. [`application`] orders
 //! the operations that change a vendor's application. [`backups`] chooses the volumes to back up, and [`history`] decides about the restore points.
+//! [`notifications`] decides which findings of the diagnosis are told.
 //!
 //! These rules hold throughout:
 //! - Decisions follow from observations, so a restarted coordinator resumes without a log of past steps. Unknown counts as unsafe.
@@ -45,6 +46,7 @@ pub mod health;
 pub mod history;
 pub mod membership;
 pub mod model;
+pub mod notifications;
 pub mod operations;
 pub mod predict;
 pub mod progress;

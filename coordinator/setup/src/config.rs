@@ -59,6 +59,16 @@ pub struct ConsoleSettings {
     pub certificate: Option<(PathBuf, PathBuf)>,
 }
 
+impl ConsoleSettings {
+    /// The address in links. It has `virtual_ip` instead of this machine, if there is one.
+    pub fn address(&self, virtual_ip: Option<std::net::IpAddr>, port: u16) -> String {
+        self.url.clone().unwrap_or_else(|| match virtual_ip {
+            Some(ip) => format!("https://{}", SocketAddr::new(ip, port)),
+            None => format!("https://{}:{port}", self.host),
+        })
+    }
+}
+
 fn unreadable(path: &Path, error: &std::io::Error) -> Problem {
     let folder = path.parent().unwrap_or(path);
     let next = match error.kind() == std::io::ErrorKind::PermissionDenied {

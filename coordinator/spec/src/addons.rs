@@ -291,10 +291,8 @@ fn values(addon: &Addon, attachments: &BTreeMap<String, String>) -> Result<Vec<S
         .map(|path| (path.as_str(), attachments.get(path)));
     let checked = |(name, text): (&str, Option<&String>)| {
         let text = text.ok_or_else(|| not_sent(name))?;
-        match charts::documents(text).is_ok_and(|it| it.iter().all(|it| it.is_object())) {
-            true => Ok(text.clone()),
-            false => Err(format!("{name} is not a YAML map")),
-        }
+        charts::values_documents(text).map_err(|flaw| format!("{name} {flaw}"))?;
+        Ok(text.clone())
     };
     files
         .chain(addon.values.iter().map(|it| ("values", Some(it))))

@@ -5,7 +5,8 @@ use flate2::read::GzDecoder;
 use quorate_proto::limits::MAX_MESSAGE_BYTES;
 use quorate_proto::v1::Chart;
 use serde_json::Value;
-use serde_saphyr::{DuplicateKeyPolicy, NonFiniteFloatPolicy};
+use serde_saphyr::budget::BudgetBreach;
+use serde_saphyr::{Budget, DuplicateKeyPolicy, Error, NonFiniteFloatPolicy};
 use std::collections::BTreeMap;
 use std::io::Read;
 
@@ -24,6 +25,40 @@ pub fn documents(text: &str) -> Result<Vec<Value>, serde_saphyr::Error> {
     let mut documents: Vec<Value> = quorate_proto::yaml::from_multiple_with_options(text, options)?;
     documents.retain(|it| !it.is_null());
     Ok(documents)
+}
+
+/// The documents of a values file. An error continues a sentence about that file, and quotes nothing, because values may be secret.
+pub fn values_documents(text: &str) -> Result<Vec<Value>, String> {
+    let documents = documents(text).map_err(|error| {
+        let line = error.location().map(|at| format!(" at line {}", at.line()));
+        flaw(error.without_snippet()) + &line.unwrap_or_default()
+    })?;
+    match documents.iter().all(Value::is_object) {
+        true => Ok(documents),
+        false => Err("is not a YAML map".to_owned()),
+    }
+}
+
+fn flaw(error: &Error) -> String {
+    // The parser meets its own limit first if it looks ahead through many brackets.
+    let is_deep = matches!(error, Error::ExternalMessage { msg, .. } if msg.contains("recursion limit"))
+        || matches!(
+            error,
+            Error::Budget {
+                breach: BudgetBreach::Depth { .. },
+                ..
+            }
+        );
+    if is_deep {
+        return format!(
+            "is nested more than {} levels deep",
+            Budget::default().max_depth
+        );
+    }
+    match matches!(error, Error::Budget { .. }) {
+        true => "has too many values or aliases".to_owned(),
+        false => "is not a YAML map, because it has a syntax error".to_owned(),
+    }
 }
 
 /// The first file whose path below the chart's directory is wanted.
@@ -175,6 +210,31 @@ pub mod testing {
             namespace: "default".to_owned(),
             values: vec![values.to_owned()],
             ..Chart::default()
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn refused_values_name_their_flaw_and_quote_nothing() {
+        let blocks = |depth| String::from_iter((0..depth).map(|at| " ".repeat(at) + "a:\n"));
+        let brackets = |depth| format!("a: {}{}", "[".repeat(depth), "]".repeat(depth));
+        assert!(values_documents(&blocks(60)).is_ok());
+        for (text, expected) in [
+            (blocks(70), "nested more than 64 levels deep at line"),
+            (brackets(70), "nested more than 64 levels deep"),
+            (brackets(5000), "nested more than 64 levels deep"),
+            ("a: 'hunter2".to_owned(), "syntax error at line"),
+            ("- hunter2".to_owned(), "is not a YAML map"),
+        ] {
+            let flaw = values_documents(&text).unwrap_err();
+            assert!(
+                flaw.contains(expected) && !flaw.contains("hunter2"),
+                "{flaw}"
+            );
         }
     }
 }

@@ -83,12 +83,20 @@ pub fn new_provider_ids(old: &Spec, new: &Spec) -> Vec<String> {
     new.nodes.iter().filter_map(warning).collect()
 }
 
+/// `node replace --address` follows only the first address, and only once the machine has lost the old one.
 pub fn changed_address(old: &NodeConfig, new: &NodeConfig) -> Problem {
+    let next = match old.address == new.address {
+        true => "remove the node and add it again with its new address".to_owned(),
+        false => format!(
+            "once the machine has the new address in place of the old one: quorate node replace {} --address {}",
+            old.name, new.address
+        ),
+    };
     fixed(
         &format!("address of {}", old.name),
         &old.address_list(),
         &new.address_list(),
-        "remove the node and add it again with its new address",
+        &next,
     )
 }
 
@@ -207,5 +215,20 @@ mod tests {
         let expected =
             r#"the role of n2 cannot be changed from "worker" to "control-plane" by apply"#;
         assert_eq!(said, [expected]);
+    }
+
+    #[test]
+    fn only_a_new_first_address_is_followed_by_a_replacement() {
+        let node = |address: &str, secondary_address: &str| NodeConfig {
+            name: "n2".to_owned(),
+            address: address.to_owned(),
+            secondary_address: secondary_address.to_owned(),
+            ..NodeConfig::default()
+        };
+        let old = node("10.0.0.2", "fd00::2");
+        let next = changed_address(&old, &node("10.0.0.57", "fd00::2")).next;
+        assert!(next.ends_with("quorate node replace n2 --address 10.0.0.57"));
+        let next = changed_address(&old, &node("10.0.0.2", "fd00::57")).next;
+        assert!(next.starts_with("remove the node"));
     }
 }

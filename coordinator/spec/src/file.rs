@@ -23,7 +23,11 @@ pub struct ClusterFile {
     pub certificate_names: Vec<String>,
     #[serde(default)]
     pub load_balancer: LoadBalancer,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(
+        default,
+        deserialize_with = "forms::ingress",
+        skip_serializing_if = "Option::is_none"
+    )]
     pub ingress: Option<Ingress>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub https: Option<Https>,
@@ -62,10 +66,38 @@ pub struct ClusterFile {
     pub registries: BTreeMap<String, Registry>,
 }
 
-/// The ingress controller that quorate brings.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// The ingress controller that quorate brings, with its settings.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
+pub struct Ingress {
+    pub controller: Controller,
+    /// A patch release of Traefik.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub version: Option<String>,
+    /// The same as [`Https::redirect`]. A vendor's file has only this place for it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub redirect: Option<bool>,
+    #[serde(
+        deserialize_with = "forms::one_or_list",
+        skip_serializing_if = "Vec::is_empty"
+    )]
+    pub trusted_proxies: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub access_log: Option<bool>,
+    #[serde(alias = "arguments", skip_serializing_if = "Vec::is_empty")]
+    pub args: Vec<String>,
+}
+
+impl Ingress {
+    pub fn is_traefik(&self) -> bool {
+        self.controller == Controller::Traefik
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Ingress {
+pub enum Controller {
+    #[default]
     #[serde(alias = "Traefik")]
     Traefik,
     None,
@@ -526,7 +558,7 @@ fn without_values(message: &str) -> String {
 
 impl ClusterFile {
     pub fn has_traefik(&self) -> bool {
-        self.ingress == Some(Ingress::Traefik)
+        self.ingress.as_ref().is_some_and(Ingress::is_traefik)
     }
 
     pub fn publishing(&self) -> Publishing {

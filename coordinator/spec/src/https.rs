@@ -52,13 +52,23 @@ pub fn resolve(
         let what = "only quorate's Traefik redirects; add `ingress: traefik`, or remove the field";
         return Err(("https.redirect", what.to_owned()));
     }
+    let of_ingress = file.ingress.as_ref().filter(|it| it.is_traefik());
+    let of_ingress = of_ingress.and_then(|it| it.redirect);
+    if section
+        .redirect
+        .zip(of_ingress)
+        .is_some_and(|(one, other)| one != other)
+    {
+        let what = "ingress.redirect says the opposite; remove one of the two";
+        return Err(("https.redirect", what.to_owned()));
+    }
     namespaces.extend(file.has_traefik().then(|| TRAEFIK.to_owned()));
     let certificate = certificate(&section.certificate, &hostname, attachments);
     Ok(Some(Https {
         certificate: certificate.map_err(|what| ("https.certificate", what))?,
         hostname,
         namespaces,
-        redirect: section.redirect,
+        redirect: section.redirect.or(of_ingress),
     }))
 }
 

@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 /// The fields of pods and pod templates that list containers.
 const CONTAINERS: [&str; 2] = ["containers", "initContainers"];
 const DOCKER: &str = "docker.io";
+const DOCKER_INDEX: &str = "index.docker.io";
 
 /// Returns fully qualified image names. Manifests that cannot be parsed are skipped.
 pub fn of(manifests: &[Manifest]) -> Vec<String> {
@@ -46,6 +47,7 @@ pub fn is_name(image: &str) -> bool {
 pub fn full_name(image: &str) -> String {
     let is_registry = |part: &str| part.contains(['.', ':']) || part == "localhost";
     let (registry, path) = match image.split_once('/') {
+        Some((DOCKER_INDEX, rest)) => (DOCKER, rest),
         Some((first, rest)) if is_registry(first) => (first, rest),
         Some(_) | None => (DOCKER, image),
     };
@@ -92,6 +94,7 @@ mod tests {
                 "flannel/flannel:v0.26.0",
                 "docker.io/flannel/flannel:v0.26.0",
             ),
+            ("index.docker.io/nginx:1", "docker.io/library/nginx:1"),
             ("localhost/own", "localhost/own:latest"),
             ("10.0.0.9:5000/a/b", "10.0.0.9:5000/a/b:latest"),
             ("quay.io/a/b@sha256:00", "quay.io/a/b@sha256:00"),

@@ -24,7 +24,9 @@ use super::rollout::{self, Rollout};
 use super::snapshots::{self, Snapshots};
 use super::storage::{self, Storage};
 use super::volumes::{self, LocalVolumes, VolumeBackups};
-use super::{FieldError, addon_security, addon_subnets, address, dead_nodes, orphans, probes};
+use super::{
+    FieldError, addon_security, addon_subnets, address, dead_nodes, orphans, probes, traefik,
+};
 use quorate_planner::model::{DeadNodeSettings, Distribution, IndexedVec, Keyed, Publishing};
 use quorate_proto::check::is_ignored;
 use quorate_proto::kubeadm::documents as kubeadm_documents;
@@ -64,6 +66,8 @@ pub struct Spec {
     /// The first and the last of the `manifests` are Traefik's.
     #[serde(default, skip_serializing_if = "quorate_proto::is_default")]
     pub has_traefik: bool,
+    #[serde(default, skip_serializing_if = "quorate_proto::is_default")]
+    pub ingress: traefik::settings::Settings,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub https: Option<Https>,
     pub nodes: IndexedVec<SpecNode>,
@@ -457,7 +461,15 @@ impl Resolver<'_> {
         cluster.kubeadm_documents = documents.render();
         let manifests = self.manifests();
         let https = self.or_report(https::resolve(self.file, self.attachments));
-        let manifests = self.with_traefik(manifests, &nodes, &cluster.pod_subnet, https.as_ref());
+        let ingress = traefik::settings::Settings::resolve(self.file.ingress.as_ref());
+        let ingress = self.or_report(ingress);
+        let manifests = self.with_traefik(
+            manifests,
+            &nodes,
+            &cluster.pod_subnet,
+            https.as_ref(),
+            &ingress,
+        );
         if kubernetes {
             for manifest in manifests.iter().filter(|it| it.chart.is_none()) {
                 self.check_manifest(manifest);
@@ -486,6 +498,7 @@ impl Resolver<'_> {
             publishing: self.publishing(),
             implied_balancers: self.implies_balancers(),
             has_traefik: self.file.has_traefik(),
+            ingress,
             https,
             nodes: nodes.into(),
             images: self.images(&manifests),

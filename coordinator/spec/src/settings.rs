@@ -80,10 +80,9 @@ pub fn diff(old: &Spec, new: &Spec) -> Vec<String> {
                 .map(|it| ("backups".to_owned(), digest(it))),
         );
         let publishes = (spec.publishing == Publishing::All).then_some("loadBalancer.services");
-        let sections = publishes
-            .into_iter()
-            .chain(spec.has_traefik.then_some("ingress"));
-        all.extend(sections.map(|name| (name.to_owned(), String::new())));
+        all.extend(publishes.map(|name| (name.to_owned(), String::new())));
+        let ingress = spec.has_traefik.then_some(&spec.ingress);
+        all.extend(ingress.map(|it| ("ingress".to_owned(), digest(it))));
         all.extend(spec.https.iter().map(|it| ("https".to_owned(), digest(it))));
         let local = spec.local_volumes.iter();
         all.extend(local.map(|it| ("storage.local".to_owned(), digest(it))));

@@ -2,18 +2,38 @@
 
 mod crds;
 pub mod redirect;
+pub mod settings;
+pub mod version;
 
 use crate::https::Https;
 use quorate_planner::model::PodNetworkSources;
 use quorate_proto::entrances::{CERTIFICATE_SECRET, TRAEFIK, TRAEFIK_CRDS, TRAEFIK_LAYOUT};
 use quorate_proto::v1::{Manifest, NodeConfig};
 use serde_json::{Value, json};
+use settings::Settings;
 use std::collections::BTreeSet;
 
-pub const IMAGE: &str = "docker.io/library/traefik:v3.7.11";
 const TEMPLATE: &str = include_str!("traefik/traefik.yaml");
 /// The words of the template that stand for a [`Layout`]. Each is replaced by one line.
 const LAYOUT_WORDS: [&str; 4] = ["$LAYOUT$", "$REPLICAS$", "$APART$", "$TRUSTED$"];
+
+/// How the lines of the template begin that hold an argument of Traefik, and the line that follows them.
+const ARGUMENT: &str = "            - ";
+const AFTER_ARGUMENTS: &str = "          env:\n";
+/// What the Gateway API adds to the lists of Traefik's ClusterRole. A role of its own would outlast the provider, since an apply deletes
+/// no object.
+const GATEWAY_WORDS: [(&str, &str); 2] = [
+    ("$GATEWAY_GROUP$", ", gateway.networking.k8s.io"),
+    (
+        "$GATEWAY_STATUS$",
+        ", backendtlspolicies/status, gatewayclasses/status, gateways/status, grpcroutes/status, httproutes/status, tcproutes/status, tlsroutes/status",
+    ),
+];
+
+/// The kubelet first evicts the pods that use more memory or disk than they request, and only then goes by priority. The disk's request
+/// covers the five log files of 10 MiB that it keeps by default.
+const REQUESTS: &str = "{cpu: 100m, memory: 128Mi, ephemeral-storage: 128Mi}";
+const REQUESTS_UNTIL_0_5: &str = "{cpu: 100m, memory: 64Mi}";
 
 /// With that many nodes, a drained pod always finds one without the other pod.
 const ENOUGH_NODES: usize = 3;
@@ -128,7 +148,12 @@ impl Layout {
 }
 
 /// The CRDs go first, because any add-on may use them. Traefik goes last, because it needs the pod network.
-pub fn around(addons: Vec<Manifest>, layout: &Layout, https: Option<&Https>) -> Vec<Manifest> {
+pub fn around(
+    addons: Vec<Manifest>,
+    layout: &Layout,
+    https: Option<&Https>,
+    settings: &Settings,
+) -> Vec<Manifest> {
     let crds = Manifest {
         name: TRAEFIK_CRDS.to_owned(),
         yaml: crds::DOCUMENTS.clone(),
@@ -138,14 +163,23 @@ pub fn around(addons: Vec<Manifest>, layout: &Layout, https: Option<&Https>) -> 
     };
     let traefik = Manifest {
         name: TRAEFIK.to_owned(),
-        yaml: objects(layout, https.is_some()) + &redirect::objects(https),
+        yaml: objects(layout, https.is_some(), settings) + &redirect::objects(https, settings),
         ..Manifest::default()
     };
     [vec![crds], addons, vec![traefik]].concat()
 }
 
-fn objects(layout: &Layout, has_certificate: bool) -> String {
-    let mut text = layout.fill(&TEMPLATE.replace("$IMAGE$", IMAGE));
+fn objects(layout: &Layout, has_certificate: bool, settings: &Settings) -> String {
+    let named = settings.version.map(version::image);
+    let image = named.as_deref().unwrap_or(version::PINNED);
+    let template = TEMPLATE.replace("$IMAGE$", image);
+    let mut text = layout.fill(&template.replace("$REQUESTS$", REQUESTS));
+    for (word, added) in GATEWAY_WORDS {
+        let is_added = settings.has_gateway_provider();
+        text = text.replace(word, if is_added { added } else { "" });
+    }
+    // The user's text comes last, so that nothing in it is taken for a word of the template.
+    text = with_arguments(&text, settings);
     if has_certificate {
         let store = json!({
             "apiVersion": "traefik.io/v1alpha1",
@@ -154,6 +188,30 @@ fn objects(layout: &Layout, has_certificate: bool) -> String {
             "spec": {"defaultCertificate": {"secretName": CERTIFICATE_SECRET}},
         });
         text += &format!("---\n{store}\n");
+    }
+    text
+}
+
+/// The text of Traefik's add-on with the requests of quorate 0.5.0.
+pub fn with_earlier_requests(objects: &str) -> String {
+    objects.replace(REQUESTS, REQUESTS_UNTIL_0_5)
+}
+
+/// The lines of the [`Layout`] keep their places, because they all come before the arguments.
+fn with_arguments(objects: &str, settings: &Settings) -> String {
+    let mut text = String::new();
+    for line in objects.split_inclusive('\n') {
+        if line == AFTER_ARGUMENTS {
+            // The kubelet would replace `$(NAME)` with a variable, and turns `$$` into `$`.
+            let item = |it: &String| format!("{ARGUMENT}{}\n", json!(it.replace('$', "$$")));
+            text.extend(settings.further_arguments().iter().map(item));
+        }
+        let own = line
+            .strip_prefix(ARGUMENT)
+            .filter(|it| it.starts_with("--"));
+        if !own.is_some_and(|own| settings.replaces(own)) {
+            text += line;
+        }
     }
     text
 }

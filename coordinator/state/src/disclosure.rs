@@ -12,7 +12,7 @@ use quorate_proto::v1::{Code, Finding, Problem};
 use quorate_store::{Key, Store};
 
 const FOR_ADMINS: &str =
-    "only an admin sees it, with quorate application status or quorate operation show";
+    "only an admin sees it, in the application's status or in the operation's steps";
 
 /// If the store cannot tell, it has one.
 pub fn has_application(store: &Store, cluster: &str) -> bool {
@@ -58,6 +58,34 @@ fn without_cause(printed: &str) -> Option<String> {
     let (what, rest) = printed.split_once(CAUSE)?;
     let next = rest.rfind(NEXT).map_or("", |at| &rest[at..]);
     Some(format!("{what}{CAUSE}{FOR_ADMINS}{next}"))
+}
+
+/// Replaces the advice for an add-on or the link, because an application's customer has neither kubectl nor a cluster file.
+pub fn advise_customer(problem: &mut Problem) {
+    const CORRECT: &str =
+        "if a setting is the cause, correct it; otherwise send the vendor a support bundle";
+    let is = |codes: &[Code]| codes.iter().any(|code| problem.code == *code);
+    let next = if is(&[Code::CrashLoop]) {
+        format!("an admin sees its exit code and last lines on the application's page; {CORRECT}")
+    } else if is(&[
+        Code::PodCannotStart,
+        Code::PodRefused,
+        Code::RolloutIncomplete,
+        Code::EntranceNoPods,
+    ]) {
+        format!("the application's page shows its workloads; {CORRECT}")
+    } else if is(&[Code::EntranceNoRoute]) {
+        "set the application's host name to this one".to_owned()
+    } else if problem.next.contains("cluster file again") {
+        CORRECT.to_owned()
+    } else if is(&[Code::AddonMissing, Code::ObjectMissing]) {
+        "quorate repair Addons".to_owned()
+    } else if is(&[Code::AddonPending]) {
+        "wait for the change of the application, or try it again if it has failed".to_owned()
+    } else {
+        return;
+    };
+    problem.next = next;
 }
 
 /// Masks the secrets in what a control plane reports about an add-on. The control plane has the secrets only while it applies them.

@@ -30,6 +30,16 @@ pub fn digest(spec: &Spec, artifacts: &dyn ArtifactChoice) -> String {
     }
 }
 
+/// Gives Traefik an image that the nodes can get, unless the file names its version.
+pub fn choose_traefik(spec: &mut Spec, old: Option<&Spec>, artifacts: &dyn ArtifactChoice) {
+    let archives = artifacts.choose(&ArtifactNeeds {
+        images: spec.has_kubernetes(),
+        ..ArtifactNeeds::default()
+    });
+    let images = archives.iter().flat_map(|archive| &archive.images);
+    spec.choose_traefik_image(old, &Vec::from_iter(images.map(String::as_str)));
+}
+
 pub fn missing(spec: &Spec, node: &NodeConfig, artifacts: &[ArtifactRef]) -> Vec<String> {
     if !spec.has_kubelet(node) {
         return Vec::new();

@@ -295,6 +295,9 @@ pub struct OperationRecord {
     pub id: String,
     pub cluster: String,
     pub kind: OperationKind,
+    /// The nodes or claims that it was started for. It is empty if the operation is about the whole cluster.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub subject: String,
     pub state: OperationState,
     pub ordered_by: String,
     pub started_ms: u64,
@@ -319,11 +322,20 @@ pub struct OperationRecord {
 }
 
 impl OperationRecord {
+    /// `n1 in prod`, or only the cluster.
+    pub fn place(&self) -> String {
+        match self.subject.as_str() {
+            "" => self.cluster.clone(),
+            subject => format!("{subject} in {}", self.cluster),
+        }
+    }
+
     pub fn info(&self) -> OperationInfo {
         OperationInfo {
             id: self.id.clone(),
             cluster: self.cluster.clone(),
             kind: self.kind.to_string(),
+            subject: self.subject.clone(),
             state: self.state.to_string(),
             ordered_by: self.ordered_by.clone(),
             started_unix_ms: self.started_ms as i64,

@@ -77,10 +77,22 @@ pub fn holder(record: &ClusterRecord, port: u16) -> Option<&str> {
 
 /// The link in the release of the cluster's application, if it has one.
 pub fn application_link(store: &Store, cluster: &str) -> Option<String> {
-    let attachments: BTreeMap<String, String> =
-        store.read(&Key::source_attachments(cluster)).ok()??;
+    of_release(&stored_attachments(store, cluster)?, "link")
+}
+
+/// Whether these attachments have an application in the version that the cluster has.
+pub fn keeps_version(store: &Store, cluster: &str, attachments: &BTreeMap<String, String>) -> bool {
+    let stored = || of_release(&stored_attachments(store, cluster)?, "version");
+    of_release(attachments, "version").is_some_and(|version| stored() == Some(version))
+}
+
+fn stored_attachments(store: &Store, cluster: &str) -> Option<BTreeMap<String, String>> {
+    store.read(&Key::source_attachments(cluster)).ok()?
+}
+
+fn of_release(attachments: &BTreeMap<String, String>, field: &str) -> Option<String> {
     let deployment: serde_json::Value = serde_json::from_str(attachments.get(APPLICATION)?).ok()?;
-    Some(deployment["release"]["link"].as_str()?.to_owned())
+    Some(deployment["release"][field].as_str()?.to_owned())
 }
 
 /// The link of a vendor's application, from the one in its release.

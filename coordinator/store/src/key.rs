@@ -44,6 +44,11 @@ impl Key {
         Key(text)
     }
 
+    /// What `quorate uninstall` has begun to remove.
+    pub fn uninstallation() -> Self {
+        Key::meta("uninstall")
+    }
+
     /// The name of the cluster that has a vendor's application.
     pub fn application_cluster() -> Self {
         Key::meta("application-cluster")
@@ -98,6 +103,11 @@ impl Key {
 
     pub fn console_sessions() -> Self {
         Key::meta("console-sessions")
+    }
+
+    /// The settings of mail, the webhook and the heartbeat, with their secrets.
+    pub fn notifications() -> Self {
+        Key::meta("notifications")
     }
 
     pub fn meta(name: &str) -> Self {

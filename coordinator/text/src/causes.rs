@@ -34,6 +34,17 @@ pub fn consequences(lines: &[CheckLine]) -> BTreeMap<&str, Vec<&CheckLine>> {
     all
 }
 
+/// The lines about one node. One whose cause is elsewhere counts as a cause, so that it is still shown.
+pub fn of_node(lines: &[CheckLine], node: &str) -> Vec<CheckLine> {
+    let own = lines.iter().filter(|it| it.is_of_node() && it.node == node);
+    let mut own = Vec::from_iter(own.cloned());
+    let keys = Vec::from_iter(own.iter().map(CheckLine::key));
+    for line in own.iter_mut().filter(|it| !keys.contains(&it.caused_by)) {
+        line.caused_by.clear();
+    }
+    own
+}
+
 /// Returns the most likely causes, and whether there are more.
 pub fn ranked(lines: &[CheckLine]) -> (Vec<Cause>, bool) {
     let mut effects = consequences(lines);

@@ -42,6 +42,12 @@ pub fn one_line(text: &str) -> String {
     lines.join("; ")
 }
 
+/// Escapes what a program has printed, except its line breaks and tabs. The last line gets a line break too.
+pub fn clean_output(text: &str) -> String {
+    let line = |line: &str| Vec::from_iter(line.split('\t').map(clean)).join("\t") + "\n";
+    text.lines().map(line).collect()
+}
+
 /// Escapes each line, and ends it with a line break.
 pub fn clean_lines(lines: impl IntoIterator<Item = impl AsRef<str>>) -> String {
     let line = |text: &str| format!("{}\n", clean(text));

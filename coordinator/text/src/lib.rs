@@ -1,10 +1,12 @@
 //! Pure text formatting: escaping, units, tables, JSON, YAML, kubeconfigs and lists of causes. [`input`] reads the text that users give.
 
+pub mod actions;
 pub mod activity;
 pub mod availability;
 pub mod causes;
 pub mod ceph;
 pub mod escape;
+pub mod history;
 pub mod input;
 pub mod json;
 pub mod kubeconfig;
@@ -13,9 +15,10 @@ pub mod readiness;
 pub mod style;
 pub mod table;
 pub mod units;
+pub mod workloads;
 pub mod yaml;
 
-pub use escape::{clean, clean_lines, clean_path, one_line};
+pub use escape::{clean, clean_lines, clean_output, clean_path, one_line};
 pub use style::{Style, Tone};
 pub use table::{Cell, Table};
 

@@ -81,7 +81,7 @@ impl Tone {
     pub fn of_state(state: &str) -> Tone {
         match state {
             "healthy" | "done" | "succeeded" | "ready" | "live" | "up" | "yes" | "connected"
-            | "in-line" | "leader" | "standby" => Tone::Good,
+            | "completed" | "in-line" | "leader" | "standby" => Tone::Good,
             "degraded" | "forming" | "stopping" | "stopped" | "starting" | "unknown"
             | "running" | "syncing" | "waiting" | "expired" | "earlier" | "outside" | "joining"
             | "leaving" => Tone::Warn,

@@ -1,5 +1,5 @@
 # The installer adds the customer's machines and the endpoint.
-version: v1.33.4
+version: v1.37.4
 ingress: traefik
 kubernetes:
   addons:

@@ -15,3 +15,14 @@ charts:
     licencePath: licence
     hostnamePath: hostname
     haValues: {replicas: 3, databaseMembers: 3}
+commands:
+  - name: members
+    title: List the database's members
+    workload: database
+    command: [patronictl, list]
+    supportBundle: true
+  - name: newest-notes
+    title: Print the newest notes
+    workload: database
+    command: [psql, -c, "SELECT id, note FROM notes ORDER BY id DESC LIMIT {count}"]
+    arguments: [{name: count, title: Number of notes, type: integer, default: 10}]

@@ -6,6 +6,8 @@ use std::ops::Range;
 
 /// The longest escape of one byte, such as `&quot;` or `\\u0026`.
 const ESCAPE_BYTES: usize = 8;
+/// Go prints a float below a million with all its digits.
+const FIRST_PRINTED_EXPONENT: u32 = 6;
 
 /// The secret as it is, as Go and JSON quote it, as bash and dash trace it, and as quorate prints it in a log line.
 pub fn quoted(secret: &str) -> [String; 5] {
@@ -16,6 +18,18 @@ pub fn quoted(secret: &str) -> [String; 5] {
         secret.replace('\'', r#"'"'"'"#),
         secret.replace(char::is_control, " "),
     ]
+}
+
+/// A number as a template prints it, such as `8.473192e+07`. Helm reads every number as a float, and Go gives large ones an exponent.
+pub fn as_float(secret: &str) -> Option<String> {
+    // The result has a letter, so it has no such form itself.
+    if secret.contains(char::is_alphabetic) {
+        return None;
+    }
+    let printed = format!("{:e}", secret.parse::<f64>().ok()?);
+    let (digits, exponent) = printed.split_once('e')?;
+    let exponent = exponent.parse::<u32>().ok()?;
+    (exponent >= FIRST_PRINTED_EXPONENT).then(|| format!("{digits}e+{exponent:02}"))
 }
 
 /// The base64 forms of the secret: alone, as a Secret has it, and within a longer text, such as `USER:PASSWORD`.

@@ -4,6 +4,7 @@ mod charts;
 mod claims;
 mod client;
 mod custom_resources;
+mod growth;
 mod helm_model;
 mod manifests;
 mod migrations;

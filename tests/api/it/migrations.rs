@@ -9,7 +9,7 @@ use anyhow::Result;
 use quorate_proto::helm::Helm;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{Code, InterruptJobs};
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::thread::sleep;
 use std::time::Duration;
 
@@ -143,6 +143,34 @@ fn a_failed_hook_is_quoted_and_a_failed_rollback_hook_is_left_out() -> Result<()
         release.apply(&Chart::of(&[config_map("settings", "newer")]))?;
         assert_eq!(release.setting()?, "newer");
     }
+    Ok(())
+}
+
+#[test]
+fn a_rollback_stops_when_another_control_plane_takes_over() -> Result<()> {
+    let cluster = Cluster::start()?;
+    let release = Release::new(&cluster, Helm::V4)?;
+    let old = Chart::of(&[
+        config_map("settings", "old"),
+        hook("pre-rollback", job("undo", Behavior::Waits)),
+    ]);
+    release.apply(&old)?;
+    let new = new_with(migration("post-upgrade", Behavior::Fails, "hook-failed"));
+    cluster.agent.fail(release.order(&new)?)?;
+
+    let rollback = cluster.agent.start(release.order(&old)?)?;
+    let pod = release.await_pod("undo", &[])?;
+    let config_maps = cluster.api.within("kube-system", CONFIG_MAPS);
+    config_maps.patch("quorate-addons", &json!({"data": {"appliedBy": "n2"}}))?;
+    let Err(problem) = rollback.finish()? else {
+        anyhow::bail!("the rollback has gone on");
+    };
+    assert!(problem.what.contains("n2 has taken over"), "{problem}");
+
+    // A Helm that still ran would go on after its hook.
+    kubelet::play(&cluster.api, &pod, Behavior::Completes)?;
+    sleep(LONG_ENOUGH);
+    assert_eq!(release.setting()?, "new");
     Ok(())
 }
 

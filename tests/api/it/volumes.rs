@@ -34,6 +34,7 @@ const PROVISION: List = |order| &mut order.provision;
 const RESCHEDULE: List = |order| &mut order.reschedule;
 const HOLD: List = |order| &mut order.hold;
 const RELEASE: List = |order| &mut order.release;
+const GROW: List = |order| &mut order.grow;
 const FORGET: List = |order| &mut order.forget;
 
 fn order(list: List, item: &Claim) -> Action {
@@ -137,6 +138,7 @@ fn volumes_are_provisioned_held_released_and_forgotten() -> Result<()> {
         .patch("n1", &json!({"metadata": {"labels": labels}}))?;
     the_class_is_a_default_only_if_no_other_is(&cluster)?;
     let bound = a_scheduled_claim_gets_a_volume(&cluster)?;
+    let bound = a_claim_of_an_earlier_class_grows(&cluster, &bound)?;
     a_held_claim_is_released_on_another_node(&cluster, &bound)?;
     a_held_claim_is_deleted(&cluster)?;
     a_foreign_volume_survives_a_hold(&cluster)
@@ -169,18 +171,19 @@ fn the_class_is_a_default_only_if_no_other_is(cluster: &Cluster) -> Result<()> {
 
 fn a_scheduled_claim_gets_a_volume(cluster: &Cluster) -> Result<Claim> {
     let claims = cluster.api.within("default", CLAIMS);
-    for (name, mode) in [("db", "ReadWriteOnce"), ("shared", "ReadWriteMany")] {
+    for (name, mode) in [("db", "Filesystem"), ("device", "Block")] {
         let mut wanted = claim(name);
         wanted["metadata"]["annotations"] = json!({SELECTED_NODE: "full"});
         wanted["spec"]["storageClassName"] = json!(CLASS);
-        wanted["spec"]["accessModes"] = json!([mode]);
+        wanted["spec"]["accessModes"] = json!(["ReadWriteMany"]);
+        wanted["spec"]["volumeMode"] = json!(mode);
         claims.create(&wanted)?;
     }
     let first = await_listed(cluster, "db", ClaimPhase::Scheduled)?;
     assert_eq!((&*first.node, first.requested_bytes), ("full", 1 << 30));
-    let shared = listed(cluster, "shared")?;
-    assert_eq!(shared.phase(), ClaimPhase::Unbound);
-    assert!(shared.refusal.contains("ReadWriteMany"));
+    let device = listed(cluster, "device")?;
+    assert_eq!(device.phase(), ClaimPhase::Unbound);
+    assert!(device.refusal.contains("block device"));
 
     send(cluster, RESCHEDULE, &first)?;
     assert_eq!(listed(cluster, "db")?.phase(), ClaimPhase::Unbound);
@@ -200,6 +203,7 @@ fn a_scheduled_claim_gets_a_volume(cluster: &Cluster) -> Result<Claim> {
         (ClaimPhase::Bound, VolumeSource::Own)
     );
     assert_eq!(bound, at(&bound, "n1", &path));
+    assert!(bound.shared);
     await_phase(cluster, "db", "Bound")?;
     let volume = cluster
         .api
@@ -211,6 +215,30 @@ fn a_scheduled_claim_gets_a_volume(cluster: &Cluster) -> Result<Claim> {
             .contains("host-1")
     );
     Ok(bound)
+}
+
+fn a_claim_of_an_earlier_class_grows(cluster: &Cluster, bound: &Claim) -> Result<Claim> {
+    let classes = cluster.api.all(STORAGE_CLASSES);
+    classes.patch(CLASS, &json!({"allowVolumeExpansion": null}))?;
+    assert!(read(cluster)?.class_predates_growth);
+    cluster.agent.run(class_order(LocalClass::Present))?;
+    assert!(!read(cluster)?.class_predates_growth);
+
+    let claims = cluster.api.within("default", CLAIMS);
+    let larger = json!({"spec": {"resources": {"requests": {"storage": "2Gi"}}}});
+    claims.patch("db", &larger)?;
+    assert!(listed(cluster, "db")?.awaits_growth);
+    // An order never lowers the request.
+    for (gib, expected) in [(1, "2Gi"), (3, "3Gi"), (3, "3Gi")] {
+        let item = Claim {
+            requested_bytes: gib << 30,
+            ..bound.clone()
+        };
+        send(cluster, GROW, &item)?;
+        assert_eq!(claims.get("db")?["status"]["capacity"]["storage"], expected);
+        assert!(!listed(cluster, "db")?.awaits_growth);
+    }
+    listed(cluster, "db")
 }
 
 fn a_held_claim_is_released_on_another_node(cluster: &Cluster, bound: &Claim) -> Result<()> {

@@ -122,6 +122,26 @@ pub fn coordinators_are_replaced_and_removed_down_to_one() -> Result<()> {
     add(&fleet, "n1 n3")
 }
 
+pub fn an_uninstall_removes_the_standbys_and_the_data() -> Result<()> {
+    let fleet = formed()?;
+    add_package(&fleet)?;
+    add(&fleet, "n2 n3")?;
+    fleet.quorate(&["snapshot", "create"])?;
+    let output = fleet.quorate_output(&["uninstall", "--delete-data", "--yes"], FORM)?;
+    println!("{}", output.printed());
+    ensure_says(&output, 0, &["quorate is removed from n3"])?;
+    let look = "for path in /usr/bin/quorate* /etc/quorate/*.yaml /var/lib/quorate-agent/snapshots/*; do [ ! -e $path ] || echo $path; done";
+    for host in &fleet.nodes {
+        // An agent's package is purged after the agent has stopped.
+        eventually(SOON, "the packages and the data to go", || {
+            let left = sh(host, look)?;
+            ensure!(left.trim().is_empty(), "{host} still has {left}");
+            Ok(Some(()))
+        })?;
+    }
+    Ok(())
+}
+
 pub fn an_external_etcd_holds_the_state() -> Result<()> {
     let mut fleet = formed()?;
     add_package(&fleet)?;

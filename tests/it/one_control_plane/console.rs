@@ -75,7 +75,19 @@ pub fn a_new_coordinator_shows_no_clusters() -> Result<()> {
     let console = Console::on(fleet)?;
     console.browser.shows("main", "No clusters yet", SOON)?;
     console.browser.screenshot("clusters-empty")?;
+    an_unanswered_part_is_fetched_again(&console)?;
     console.browser.ensure_no_errors()
+}
+
+/// The part has no interval, like a node's log.
+fn an_unanswered_part_is_fetched_again(Console { browser, fleet }: &Console) -> Result<()> {
+    let control = |verb| (fleet.coordinator).ok(["systemctl", verb, "quorate-coordinator"]);
+    let add_part = r#"document.body.insertAdjacentHTML("beforeend", '<div id="part" data-source="/operations"></div>')"#;
+    control("stop")?;
+    browser.script(add_part, "")?;
+    browser.shows("#part", "did not answer", SOON)?;
+    control("start")?;
+    browser.shows("#part", "No operations yet", SOON).map(drop)
 }
 
 pub fn every_action_runs_from_the_browser() -> Steps<Console> {

@@ -1,7 +1,7 @@
 //! A cluster that an earlier release has formed goes on with this one. `QUORATE_RELEASED` names the folder of that release's packages.
 
 use crate::support::backups::{Offsite, SECRET_KEY, back_up, restore};
-use crate::support::expect::{all_ready, ensure_voters, says_nothing_to_do};
+use crate::support::expect::{all_ready, ensure_voters, says_nothing_to_do, wait_for_texts};
 use crate::support::fleets::{CLUSTER, FORM, SOON, released_packages};
 use crate::support::nodes::node_command;
 use anyhow::{Result, ensure};
@@ -147,6 +147,10 @@ fn the_earlier_release_forms_and_backs_up(fleet: &Fleet) -> Result<()> {
     let n1 = fleet.node("n1")?;
     kubernetes::apply(n1, &HOST_PATH_USER.replace("BUSYBOX", kit::BUSYBOX))?;
     await_cache(fleet)?;
+    // The backup lists only the claims that the coordinator has seen.
+    wait_for_texts(SOON, &["default/cache", "bound"], || {
+        fleet.quorate(&["volume", "list"])
+    })?;
     back_up(fleet).map(drop)
 }
 
@@ -155,7 +159,7 @@ fn this_release_restores_the_site(fleet: &mut Fleet) -> Result<()> {
     let offsite = Offsite::of(fleet)?;
     offsite.replace_machines(fleet)?;
     let texts = [
-        "does not list its claims",
+        "the backup has no data of default/cache",
         "the data of default/cache is missing",
     ];
     offsite.with_backup(fleet, &restore(""), 0, &texts)?;

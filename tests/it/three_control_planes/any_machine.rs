@@ -10,9 +10,10 @@ use crate::support::nodes::run_drill;
 use crate::support::production::{Production, WITHDRAWAL, ledger};
 use crate::support::traffic::ANSWERED;
 use anyhow::{Context, Result, ensure};
-use quorate_tests::lab::{Host, eventually};
+use quorate_tests::lab::{Host, eventually, with_margin};
 use quorate_tests::product::kubernetes::kubectl;
 use quorate_tests::product::load::{Access, Load, Writes};
+use quorate_tests::product::packages::are_unoptimized;
 use quorate_tests::product::{Fleet, kubernetes, probe, virtual_ip};
 use quorate_tests::{runner::Steps, steps};
 use std::collections::BTreeSet;
@@ -71,6 +72,15 @@ pub fn settings_roll_out_and_only_a_lost_machine_becomes_not_ready() -> Steps<Pr
         long_partition,
         dns_recovers_without_local_proxies,
     ])
+}
+
+/// The test is kinder to unoptimized packages. With them, a loss saturates two slow cores, and the surviving API servers then take
+/// seconds to answer although the traffic has long moved. Only `tests/run full` holds the documented limit.
+fn tolerated_api_gap() -> Duration {
+    match are_unoptimized() {
+        true => with_margin(API_GAP),
+        false => API_GAP,
+    }
 }
 
 pub fn power_cut_of_the_leader(production: &Production) -> Result<()> {
@@ -137,7 +147,7 @@ pub fn drill_of_a_follower(production: &Production) -> Result<()> {
     let shown = run_drill(fleet, &["network", node, "--for", "15s"])?;
     println!("drill network {node}: {shown}");
     let gap = shown["longest_gap_ms"].as_u64().map(Duration::from_millis);
-    ensure!(gap.is_some_and(|gap| gap <= API_GAP), "{shown}");
+    ensure!(gap.is_some_and(|gap| gap <= tolerated_api_gap()), "{shown}");
     let dns = shown["dns_outage_ms"].as_f64();
     ensure!(dns.is_some_and(|gap| gap <= DNS_GAP * 1000.0), "{shown}");
     if let [first, .., last] = production.failed_visits()[..] {
@@ -262,7 +272,7 @@ impl<'a> Cluster<'a> {
             back.as_secs()
         );
         ensure!(
-            api <= API_GAP,
+            api <= tolerated_api_gap(),
             "no write for {api:.1?}: {}",
             self.load.counts()
         );

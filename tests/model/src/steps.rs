@@ -100,7 +100,7 @@ pub(crate) fn of<'a>(order: &'a Order, action: &'a Action) -> Vec<Step<'a>> {
         Action::SurveyNetwork(_) | Action::EndTrial(_) | Action::InterruptJobs(_) | Action::PreviewCharts(_) => api(Vec::new()),
         Action::StartTrial(trial) => api(steps![StartPods(&trial.nodes)]),
         Action::ProbeNetwork(_) => steps![Work(1, 50), ProbeFromPod],
-        Action::TryPorts(_) | Action::Collect(_) => steps![Work(1, 50)],
+        Action::TryPorts(_) | Action::Collect(_) | Action::RunCommand(_) => steps![Work(1, 50)],
         Action::Check(_) => steps![Work(1, 50), Check],
         Action::Discover(it) => steps![Work(100, 3_000), when(it.cluster, steps![RequireApi]), Discover(it)],
         Action::Adopt(it) => steps![Work(100, 3_000), Adopt(it)],
@@ -250,7 +250,7 @@ pub(crate) fn of<'a>(order: &'a Order, action: &'a Action) -> Vec<Step<'a>> {
         // Snapshots and recovery
         Action::TakeSnapshot(it) => steps![Work(50, 2_000), Await(EtcdServes), SaveSnapshot(&it.snapshot)],
         Action::SendSnapshot(_) | Action::ReceiveSnapshot(_) | Action::VerifySnapshot(_) => steps![Work(50, 2_000)],
-        Action::PrepareCoordinator(_) | Action::StartCoordinator(_) | Action::RemoveCoordinator(_) | Action::RenewContext(_) => steps![Work(50, 2_000)],
+        Action::PrepareCoordinator(_) | Action::StartCoordinator(_) | Action::RemoveCoordinator(_) | Action::RenewContext(_) | Action::Uninstall(_) | Action::PurgeAgent(_) => steps![Work(50, 2_000)],
         Action::RecoverMember(it) => steps![
             RequireClaim,
             If(RecoveryIsNew(&it.recovery), steps![

@@ -322,7 +322,9 @@ impl Launcher for InProcess {
         };
         let worker = process.worker(Some(process.incarnation));
         match worker.run(&job.order, material).await {
-            Some((result, material)) => JobOutcome::Finished(Box::new(result), material),
+            Some((result, material)) => {
+                JobOutcome::Finished(Box::new(result), material.map(Box::new))
+            }
             None => std::future::pending().await,
         }
     }

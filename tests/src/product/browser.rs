@@ -187,6 +187,28 @@ impl Browser {
         Ok(())
     }
 
+    /// Fails if a phone would have to scroll the page sideways, or a form runs out of its section. Wide tables scroll by themselves.
+    pub fn ensure_fits_phone(&self) -> Result<()> {
+        let script = "const right = (it) => it.getBoundingClientRect().right;
+            const controls = [...document.querySelectorAll('section :is(input, select, textarea, button):not(table *)')];
+            const outside = controls.filter((it) => right(it) > right(it.closest('section')));
+            const { scrollWidth, clientWidth } = document.documentElement;
+            return [...(scrollWidth > clientWidth ? [`${scrollWidth} px`] : []), ...outside.map((it) => it.outerHTML)].join()";
+        let chrome = |command: &str, params: Value| {
+            self.post(
+                "/goog/cdp/execute",
+                &json!({"cmd": command, "params": params}),
+            )
+        };
+        let phone = json!({"width": 375, "height": 667, "deviceScaleFactor": 1, "mobile": false});
+        chrome("Emulation.setDeviceMetricsOverride", phone)?;
+        let too_wide = self.script(script, "");
+        chrome("Emulation.clearDeviceMetricsOverride", json!({}))?;
+        let too_wide = too_wide?;
+        ensure!(too_wide == "", "too wide for a phone: {too_wide}");
+        Ok(())
+    }
+
     /// Saves the page in light, dark and narrow variants, if QUORATE_SCREENSHOTS names a directory.
     pub fn screenshot(&self, name: &str) -> Result<()> {
         let Some(folder) = std::env::var_os("QUORATE_SCREENSHOTS") else {

@@ -7,7 +7,7 @@
 //! - The cluster file has the lab's pod network, and the settings that containers cannot do without.
 //! - All machines work in one shared directory, so no file is copied.
 
-use super::packages::Packages;
+use super::packages::{self, Packages};
 use super::vendor;
 use crate::kit;
 use crate::lab::{Host, Lab};
@@ -19,6 +19,7 @@ use std::process::Stdio;
 const PAGE: &str = include_str!("../../../docs/ship-an-application.md");
 const SECONDS_PER_COMMAND: &str = "1000";
 const DATABASE_IMAGE: &str = "registry.example/notes-database:15-1";
+const TRAEFIK_ARCHIVE: &str = "traefik.tar";
 /// The example of quorate 0.4.0 has this one instead.
 const EARLIER_DATABASE_IMAGE: &str = "docker.io/library/postgres:15-bookworm";
 
@@ -37,7 +38,7 @@ impl Tutorial<'_> {
         let kubernetes = kit::folder()?;
         let has_ingress = fs::read_to_string(self.file("cluster.yaml"))?.contains("ingress:");
         let (fields, more) = match has_ingress {
-            true => ("ingress: traefik\n", vec![kit::traefik::image()?]),
+            true => ("ingress: traefik\n", vec![traefik_image(packages)?]),
             false => ("", Vec::new()),
         };
         vendor::write_cluster_file(&kubernetes, fields, &self.file(""))?;
@@ -57,7 +58,7 @@ impl Tutorial<'_> {
         self.follow(VENDOR, 4, 0)
     }
 
-    /// Gives the vendor another release of quorate, for the next build.
+    /// Gives the vendor another release of quorate and the Traefik that it pins, for the next build.
     pub fn replace_quorate(&self, old: &Packages, new: &Packages) -> Result<()> {
         for (_, file) in old.by_name() {
             fs::remove_file(
@@ -66,6 +67,12 @@ impl Tutorial<'_> {
             )?;
         }
         copy_packages(new, &self.file("parts"))?;
+        // The old archive is a link into the cache, which must not change.
+        let traefik = self.file("parts").join(TRAEFIK_ARCHIVE);
+        if traefik.exists() {
+            fs::remove_file(&traefik)?;
+            fs::copy(traefik_image(new)?.join(TRAEFIK_ARCHIVE), &traefik)?;
+        }
         self.0.find(VENDOR)?.install_debs(&[&new.coordinator])
     }
 
@@ -101,6 +108,14 @@ impl Tutorial<'_> {
         lines
             .iter()
             .try_for_each(|line| run(&host, directory, line))
+    }
+}
+
+/// The folder with the image that a build with these packages would download.
+fn traefik_image(given: &Packages) -> Result<PathBuf> {
+    match given.version()? == packages::packages()?.version()? {
+        true => kit::traefik::image(),
+        false => kit::traefik::released_image(),
     }
 }
 

@@ -19,9 +19,10 @@ const FOLLOW_BYTES: u64 = MAX_BYTES as u64 / 2;
 #[derive(Clone, Copy, Debug)]
 pub struct Container<'a> {
     pub namespace: &'a str,
-    /// The pod's name, or the part of it before a dash: `etcd` finds `etcd-cp1`.
     pub pod: &'a str,
     pub name: &'a str,
+    /// Whether `pod` may be the part of the name before a dash, so that `etcd` finds `etcd-cp1`.
+    pub is_prefix: bool,
 }
 
 impl<'a> Container<'a> {
@@ -31,6 +32,7 @@ impl<'a> Container<'a> {
             namespace: "kube-system",
             pod: component,
             name: component,
+            is_prefix: true,
         }
     }
 }
@@ -150,12 +152,27 @@ fn add_records(builder: &mut PageBuilder, text: &str) {
         unix_ms = time.as_millisecond();
         message.push_str(fields.next().unwrap_or_default());
         if !tag.starts_with('P') {
-            builder.push(unix_ms, &std::mem::take(&mut message));
+            builder.push(unix_ms, &without_colors(&std::mem::take(&mut message)));
         }
     }
     if !message.is_empty() {
-        builder.push(unix_ms, &message);
+        builder.push(unix_ms, &without_colors(&message));
     }
+}
+
+/// Many programs color their log even without a terminal. Any other escape sequence stays, and is shown as text.
+fn without_colors(message: &str) -> String {
+    const START: &str = "\x1b[";
+    let mut parts = message.split(START);
+    let mut text = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let rest = part.trim_start_matches(|it: char| it.is_ascii_digit() || it == ';');
+        match rest.strip_prefix('m') {
+            Some(rest) => text.push_str(rest),
+            None => text.extend([START, part]),
+        }
+    }
+    text
 }
 
 /// The container's log files, oldest first. The folders of replaced pods remain for a while, so there can be several pods.
@@ -164,7 +181,9 @@ fn files(paths: &Paths, container: Container<'_>) -> Vec<LogFile> {
     let mut pods = Vec::new();
     for (name, folder) in entries(&root(paths)) {
         let rest = name.strip_prefix(&prefix);
-        if !rest.is_some_and(|rest| rest.starts_with(['-', '_'])) {
+        let is_match =
+            |rest: &str| rest.starts_with('_') || (container.is_prefix && rest.starts_with('-'));
+        if !rest.is_some_and(is_match) {
             continue;
         }
         // The UID of a static pod is a hash without dashes.

@@ -5,29 +5,8 @@ mod structure;
 
 pub use structure::{redact_flag, redact_value};
 
-use quorate_proto::mask::{MASK, Secrets, with_masks};
+use quorate_proto::mask::{MASK, Secrets, names_secret, normalized, with_masks};
 use std::ops::Range;
-
-/// Endings of the names of secret values, in lower case and without dashes or underscores.
-const SECRET_NAMES: [&str; 17] = [
-    "token",
-    "secret",
-    "password",
-    "passwd",
-    "passphrase",
-    "credential",
-    "credentials",
-    "authorization",
-    "cookie",
-    "apikey",
-    "accesskey",
-    "secretkey",
-    "privatekey",
-    "certificatekey",
-    "encryptionkey",
-    "keydata",
-    "dockerconfigjson",
-];
 
 /// Redacts text of one or more lines.
 pub fn redact(text: &str) -> String {
@@ -137,15 +116,6 @@ fn token(line: &str, word: Range<usize>) -> Option<Range<usize>> {
         && (id.bytes().chain(secret.bytes()))
             .all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit());
     (is_bootstrap || (id == "q1" && secret.len() >= 20)).then(|| end - secret.len()..end)
-}
-
-fn normalized(name: &str) -> String {
-    name.replace(['-', '_'], "").to_ascii_lowercase()
-}
-
-pub(super) fn names_secret(name: &str) -> bool {
-    let name = normalized(name);
-    SECRET_NAMES.iter().any(|ending| name.ends_with(ending))
 }
 
 /// The value after a word that names a secret: `token=x`, `"password": "x"`, `--token x` or `Bearer x`.

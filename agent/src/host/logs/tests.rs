@@ -66,6 +66,22 @@ fn attempts_are_ordered_by_pod_and_number() {
 }
 
 #[test]
+fn an_applications_pod_is_found_by_its_whole_name_and_loses_its_colors() {
+    let host = Host::new();
+    host.write("wiki_db_1-2/main", "0.log", &["F \x1b[1;32mup\x1b[0m"]);
+    host.write("wiki_db-backup_3-4/main", "1.log", &["F other"]);
+    let db = Container {
+        namespace: "wiki",
+        pod: "db",
+        name: "main",
+        is_prefix: false,
+    };
+    let page = container(&host.paths, db, Attempt::Newest, Range::Last(5));
+    assert_eq!(page.unwrap().texts(), ["up"]);
+    assert!(container(&host.paths, db, Attempt::Previous, Range::Last(5)).is_err());
+}
+
+#[test]
 fn a_cursor_follows_rotations_and_restarts() {
     let host = Host::new();
     let path = host.write(ETCD, "0.log", &["F before"]);

@@ -118,6 +118,8 @@ impl Objects {
             path: objects::path_on_node(volume).unwrap_or_default().to_owned(),
             volume_uid: volume.uid_str().to_owned(),
             definition: String::from_iter(local_claim.map(definition::of)),
+            awaits_growth: local_claim.is_some_and(|it| objects::awaits_growth(it, volume)),
+            shared: local_claim.is_some_and(objects::is_shared),
             ..Claim::default()
         }
     }

@@ -42,6 +42,7 @@ pub async fn read(
         claims: shortened(all.entries()),
         local_class: local_class(&all.classes).into(),
         other_default: all.classes.iter().any(is_other_default),
+        class_predates_growth: all.classes.iter().any(predates_growth),
     };
     Ok((
         Some(listing).filter(|listing| listing.claims.len() <= MAX_CLAIMS),
@@ -110,6 +111,10 @@ fn shortened(mut claims: Vec<Claim>) -> Vec<Claim> {
 
 fn is_own(class: &StorageClass) -> bool {
     class.name() == CLASS && class.provisioner == PROVISIONER
+}
+
+fn predates_growth(class: &StorageClass) -> bool {
+    is_own(class) && class.allow_volume_expansion.is_none()
 }
 
 fn local_class(classes: &[StorageClass]) -> LocalClass {

@@ -9,6 +9,8 @@ use quorate_proto::volumes::{DirectoryPath, PROVISIONER};
 use serde::Serialize;
 use std::collections::BTreeMap;
 
+pub use quorate_proto::volumes::bytes;
+
 /// The annotations that make a class a default.
 pub const DEFAULT_CLASS: [&str; 2] = [
     "storageclass.kubernetes.io/is-default-class",
@@ -25,7 +27,7 @@ pub const NODE: &str = "quorate.dev/node";
 const AWAITED_PROVISIONER: &str = "volume.kubernetes.io/storage-provisioner";
 /// On a claim. It comes before the field.
 const CLASS_ANNOTATION: &str = "volume.beta.kubernetes.io/storage-class";
-const ONE_NODE_MODES: [&str; 2] = ["ReadWriteOnce", "ReadWriteOncePod"];
+const SHARED_MODES: [&str; 2] = ["ReadWriteMany", "ReadOnlyMany"];
 
 /// The deprecated policy Recycle counts as Retain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -144,15 +146,25 @@ pub fn awaited_node(claim: &PersistentVolumeClaim) -> Option<&str> {
     node.filter(|node| waits && !node.is_empty())
 }
 
+/// Whether the claim is meant for pods on several nodes. A directory serves it too, and its affinity keeps all of them on one.
+pub fn is_shared(claim: &PersistentVolumeClaim) -> bool {
+    let mut modes = items(&claim.spec().access_modes).iter();
+    modes.any(|mode| SHARED_MODES.contains(&mode.as_str()))
+}
+
+/// Whether the claim asks for more than the capacity that it or its volume states. A claim states none unless it is bound.
+pub fn awaits_growth(claim: &PersistentVolumeClaim, volume: &PersistentVolume) -> bool {
+    let is_less = |size: &str| bytes(size) < bytes(requested_size(claim));
+    stated_capacity(claim).is_some_and(|stated| is_less(stated) || is_less(capacity(volume)))
+}
+
+pub fn stated_capacity(claim: &PersistentVolumeClaim) -> Option<&str> {
+    storage(&claim.status().capacity)
+}
+
 /// Why a directory cannot serve the claim.
 pub fn refusal(claim: &PersistentVolumeClaim) -> Option<String> {
     let spec = claim.spec();
-    let mut modes = items(&spec.access_modes).iter();
-    if let Some(mode) = modes.find(|mode| !ONE_NODE_MODES.contains(&mode.as_str())) {
-        return Some(format!(
-            "it asks for the access mode {mode}, and a directory is on one node"
-        ));
-    }
     let reason = if text(&spec.volume_mode) == "Block" {
         "it asks for a block device, and the class has only directories"
     } else if spec.selector.is_some() {
@@ -207,22 +219,6 @@ pub fn mounts(pod: &Pod, claim: &str) -> bool {
         || ephemeral.any(|volume| ephemeral_claim(pod.name(), &volume.name) == claim)
 }
 
-/// The amount of a Kubernetes quantity, rounded up. It is 0 for any other text.
-pub fn bytes(quantity: &str) -> u64 {
-    let number = quantity.trim_end_matches(char::is_alphabetic);
-    let power = |prefixes: &str, prefix: &str| Some(prefixes.find(prefix)? as i32 + 1);
-    let factor = match &quantity[number.len()..] {
-        "" => Some(1.0),
-        "m" => Some(0.001),
-        unit => match unit.strip_suffix('i') {
-            Some(prefix) => power("KMGTPE", prefix).map(|power| 1024_f64.powi(power)),
-            None => power("kMGTPE", unit).map(|power| 1000_f64.powi(power)),
-        },
-    };
-    let amount = number.parse::<f64>().ok().zip(factor);
-    amount.map_or(0, |(number, factor)| (number * factor).ceil() as u64)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -230,21 +226,37 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn reads_quantities() {
-        let read = ["1536Mi", "2G", "1e3", "1500m", "12", "", "1X"].map(bytes);
-        assert_eq!(read, [1536 << 20, 2_000_000_000, 1000, 2, 12, 0, 0]);
+    fn growth_is_awaited_until_both_objects_state_the_size() {
+        for (of_volume, of_claim, awaits) in [
+            ("1Gi", json!({"storage": "1Gi"}), true),
+            ("2Gi", json!({"storage": "1Gi"}), true),
+            ("1Gi", json!({"storage": "2Gi"}), true),
+            ("2048Mi", json!({"storage": "2Gi"}), false),
+            ("1Gi", json!(null), false),
+        ] {
+            let volume = testing::object(json!({"spec": {"capacity": {"storage": of_volume}}}));
+            let claim = testing::object(json!({
+                "spec": {"resources": {"requests": {"storage": "2Gi"}}},
+                "status": {"capacity": of_claim},
+            }));
+            assert_eq!(
+                awaits_growth(&claim, &volume),
+                awaits,
+                "{of_volume} {of_claim}"
+            );
+        }
     }
 
     #[test]
-    fn a_directory_serves_only_an_empty_file_system_on_one_node() {
+    fn a_directory_serves_only_an_empty_file_system() {
         for (spec, is_refused) in [
             (
                 json!({"accessModes": ["ReadWriteOncePod"], "dataSource": null}),
                 false,
             ),
             (
-                json!({"accessModes": ["ReadWriteOnce", "ReadOnlyMany"]}),
-                true,
+                json!({"accessModes": ["ReadWriteMany", "ReadOnlyMany"]}),
+                false,
             ),
             (json!({"volumeMode": "Block"}), true),
             (json!({"selector": {}}), true),

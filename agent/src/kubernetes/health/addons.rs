@@ -7,6 +7,7 @@ use quorate_proto::v1::{Code, Problem};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 /// The ConfigMap that lists the add-ons' workloads, so that every control plane can report on them.
 const ADDONS: &str = "quorate-addons";
@@ -14,6 +15,10 @@ const ADDONS: &str = "quorate-addons";
 const RECORDS: &str = "addons";
 /// Its key that names the control plane which has last begun to apply them.
 const APPLIED_BY: &str = "appliedBy";
+/// How often a control plane looks for a takeover while Helm rolls back.
+const TAKEOVER_POLL: Duration = Duration::from_millis(500);
+/// The time that it gets to notice one and to stop Helm, which is enough for several slow answers.
+const HANDOVER: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Addon {
@@ -65,20 +70,42 @@ pub async fn record_addons(client: &Client, addons: &[Addon]) -> Result<(), Prob
     write(client, RECORDS, json!(addons).to_string()).await
 }
 
-/// Records that this control plane applies the add-ons from now on.
+/// Records that this control plane applies the add-ons from now on, and gives the one before it the time to stop.
 pub async fn take_over(client: &Client, node: &str) -> Result<(), Problem> {
-    write(client, APPLIED_BY, node.to_owned()).await
+    let earlier = other_holder(client, node).await?;
+    write(client, APPLIED_BY, node.to_owned()).await?;
+    if earlier.is_some() {
+        tokio::time::sleep(HANDOVER).await;
+    }
+    Ok(())
 }
 
 /// Fails if another control plane has taken over. That happens while this node's agent is silent, although its order still runs.
 pub async fn ensure_not_taken_over(client: &Client, node: &str) -> Result<(), Problem> {
-    match read(client, APPLIED_BY).await? {
-        Some(holder) if !holder.is_empty() && holder != node => Err(Problem::new(
-            Code::NotReady,
-            format!("{holder} has taken over the add-ons"),
-        )),
-        Some(_) | None => Ok(()),
+    match other_holder(client, node).await? {
+        Some(holder) => Err(taken_over(&holder)),
+        None => Ok(()),
     }
+}
+
+/// Returns only once another control plane has taken over, so the caller must bound it.
+pub async fn await_takeover(client: &Client, node: &str) -> Problem {
+    loop {
+        tokio::time::sleep(TAKEOVER_POLL).await;
+        if let Ok(Some(holder)) = other_holder(client, node).await {
+            return taken_over(&holder);
+        }
+    }
+}
+
+async fn other_holder(client: &Client, node: &str) -> Result<Option<String>, Problem> {
+    let holder = read(client, APPLIED_BY).await?;
+    Ok(holder.filter(|holder| !holder.is_empty() && holder != node))
+}
+
+fn taken_over(holder: &str) -> Problem {
+    let what = format!("{holder} has taken over the add-ons");
+    Problem::new(Code::NotReady, what)
 }
 
 fn config_maps(client: &Client) -> Api<ConfigMap> {

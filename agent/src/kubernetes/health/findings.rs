@@ -2,8 +2,9 @@
 
 use super::addons::recorded_addons;
 use super::causes::{explain, last_lines, read_pods};
+use super::crashes;
 use super::dns::{self, Resolution};
-use super::pod::{PodHealth, State};
+use super::pod::{PodHealth, START_SECONDS, State};
 use super::workload::{Controller, Rollout, Workload};
 use crate::kubernetes::prelude::*;
 use crate::paths::Paths;
@@ -12,8 +13,6 @@ use quorate_proto::mask::Secrets;
 use quorate_proto::problem::LOG_WITHHELD;
 use quorate_proto::v1::{CheckName, Code, Finding, Problem, Reason, Severity};
 
-/// A pod that is not ready this many seconds after its start counts as down.
-const START_SECONDS: i64 = 120;
 /// The finding name and the static pod of each controller on a control plane.
 pub const CONTROLLERS: [(CheckName, &str); 2] = [
     (CheckName::ControllerManager, "kube-controller-manager"),
@@ -46,8 +45,15 @@ pub async fn check_cluster_and_addons(
             "{0} of {0} workloads available",
             addons.iter().flat_map(|it| &it.workloads).count()
         ));
+        let mut crash_loops = crashes::of_charts(client, &addons).await?;
         for addon in addons {
             let mut verdict = check_addons(client, &addon.workloads).await?;
+            // A pod that is unready between its crashes is still in the same loop.
+            if let Some(problem) = crash_loops.remove(&addon.name)
+                && (verdict.0 != Severity::Fatal || verdict.1.code == Code::RolloutIncomplete)
+            {
+                verdict = (Severity::Fatal, problem);
+            }
             if addon.has_values && verdict.1.code == Code::CrashLoop {
                 verdict.1.cause = LOG_WITHHELD.to_owned();
             }
@@ -216,11 +222,17 @@ async fn assess(client: &Client, workload: &Workload) -> Result<Option<Verdict>,
     };
     let available = rollout.available;
     let desired = rollout.desired;
-    if available >= desired {
+    let lacks_pods = available < desired;
+    // An apply does not wait for a new pod of Traefik that finds no node, so nothing else shows that the old pods still serve.
+    let may_be_stuck = *workload == Workload::traefik() && !rollout.updated;
+    if lacks_pods || may_be_stuck {
+        rollout.pods = workload.pods(client, &rollout).await?;
+    }
+    let is_stuck = |pod: &PodHealth| !pod.is_ready() && !is_starting(pod);
+    if !lacks_pods && !rollout.pods.iter().any(is_stuck) {
         return Ok(Some(ok(format!("{available} of {desired} pods available"))));
     }
-    rollout.pods = workload.pods(client, &rollout).await?;
-    let severity = match is_down(workload.kind, &rollout) {
+    let severity = match lacks_pods && is_down(workload.kind, &rollout) {
         true => Severity::Fatal,
         false => Severity::Warning,
     };

@@ -25,6 +25,16 @@ pub fn crashing(restarts: u64) -> Value {
     container
 }
 
+/// A ready container whose last run has crashed after `ran` seconds.
+pub fn restarted(restarts: u64, ran: i64, running_for: i64) -> Value {
+    let mut container = running(running_for);
+    container["restartCount"] = json!(restarts);
+    let (started, finished) = (ago(running_for + ran), ago(running_for));
+    container["lastState"] =
+        json!({"terminated": {"exitCode": 1, "startedAt": started, "finishedAt": finished}});
+    container
+}
+
 /// A pod in kube-system on the node n1.
 pub fn pod(name: &str, container: Value) -> Value {
     let ready = if container["ready"] == true {

@@ -189,10 +189,16 @@ fn find(
         let is_stranded = |replica: &&Replica| {
             nodes.iter().any(|it| it.name == replica.node && !it.ready) && has(replica, &waits)
         };
+        // Such replicas cannot be spread, because the volume keeps them together.
+        let is_common = |volume: &PersistentVolume| {
+            let is_same = |other: &PersistentVolume| std::ptr::eq(other, volume);
+            volume.is_pinned() && replicas.iter().all(|it| has(it, &is_same))
+        };
         let fragility = match &replicas[..] {
             [only] if has(only, &PersistentVolume::is_local) => Fragility::LocalVolume,
             [only] if has(only, &waits) => Fragility::AttachedVolume,
             [_] => continue,
+            [first, ..] if has(first, &is_common) => Fragility::LocalVolume,
             all if all.iter().any(is_stranded) => Fragility::AttachedVolume,
             all if BTreeSet::from_iter(all.iter().map(|it| &it.node)).len() == 1 => {
                 Fragility::OneNode
@@ -272,8 +278,10 @@ mod tests {
             pod("DaemonSet", "logs", "w1", "path"),
             pod("ReplicaSet", "web-5f", "w1", ""),
             pod("ReplicaSet", "web-5f", "w1", ""),
+            pod("ReplicaSet", "share-5f", "w1", "lvm"),
+            pod("ReplicaSet", "share-5f", "w1", "lvm"),
             pod("StatefulSet", "spread", "w1", "lvm"),
-            pod("StatefulSet", "spread", "down", "lvm"),
+            pod("StatefulSet", "spread", "down", "path"),
             pod("StatefulSet", "stranded", "w1", "nfs"),
             pod("StatefulSet", "stranded", "down", "nfs"),
         ];
@@ -287,7 +295,10 @@ mod tests {
                 .map(|it| (it.fragility(), it.names.join(", "))),
         );
         let expected = [
-            (Fragility::LocalVolume, "Deployment a/git, StatefulSet a/db"),
+            (
+                Fragility::LocalVolume,
+                "Deployment a/git, Deployment a/share, StatefulSet a/db",
+            ),
             (Fragility::OneNode, "Deployment a/web"),
             (
                 Fragility::AttachedVolume,

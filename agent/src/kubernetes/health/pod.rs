@@ -13,6 +13,12 @@ pub const LOOP_RESTARTS: u64 = 2;
 const RECOVERED_AFTER: i64 = 15;
 /// A container without a readiness probe is ready as soon as it runs, even if it exits a moment later.
 const STABLE_AFTER: i64 = 3;
+/// A pod that is not ready this many seconds after its start counts as down.
+pub const START_SECONDS: i64 = 120;
+/// A crash after a longer run is no part of a loop. The kubelet also resets its back-off after this many seconds.
+const LOOP_RUN_SECONDS: i64 = 600;
+/// A run has to last twice as long as the one that crashed before it, but at most this many seconds longer.
+const MARGIN_SECONDS: i64 = 120;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PodHealth {
@@ -212,6 +218,32 @@ fn failure(container: &ContainerStatus, now: Timestamp) -> Option<PodFailure> {
     })
 }
 
+/// The crash loop of a container that runs again, until it has clearly outlasted its last run. No rollout waits for that.
+pub fn relapse(container: &ContainerStatus, now: Timestamp) -> Option<PodFailure> {
+    let exit = previous_exit(container).filter(|it| has_crashed(it))?;
+    let ran = age(exit.started_at.timestamp(), now)? - age(exit.finished_at.timestamp(), now)?;
+    let trusted_after = (ran + ran.min(MARGIN_SECONDS)).max(RECOVERED_AFTER);
+    let attempt = u64::from(container.restart_count.unsigned_abs()).saturating_sub(1);
+    let is_loop = attempt >= LOOP_RESTARTS && ran < LOOP_RUN_SECONDS;
+    (is_loop && age(started(container), now)? < trusted_after).then(|| PodFailure {
+        kind: FailureKind::Crash {
+            container: container.name.clone(),
+            restarted: true,
+        },
+        attempt,
+        message: describe_exit(exit),
+    })
+}
+
+/// Some workers exit with 0 to be restarted, and a reboot ends a container for the reason "Unknown".
+pub fn has_crashed(exit: &ContainerStateTerminated) -> bool {
+    match text(&exit.reason) {
+        "OOMKilled" => true,
+        "Unknown" | "ContainerStatusUnknown" => false,
+        _ => exit.exit_code != 0,
+    }
+}
+
 /// The failure that the newest event of a pod reports. Older warnings no longer apply.
 pub fn failure_in_events(events: &[Event]) -> Option<PodFailure> {
     // While the kubelet cannot remove a failed sandbox, it repeats only this. The event with the cause expires after an hour.
@@ -309,6 +341,32 @@ mod tests {
         assert!(matches!(restarted(1, 81), State::Failing(_)));
         assert_eq!(restarted(60, 81), State::Ready);
         assert_eq!(restarted(1, 9_000), State::Running { ready: true });
+    }
+
+    #[test]
+    fn a_loop_ends_once_a_run_has_outlasted_the_last_one() {
+        use crate::kubernetes::health::fixtures::restarted;
+        let ended = |reason: &str, code: i32| {
+            let mut container = restarted(5, 40, 20);
+            container["lastState"]["terminated"]["reason"] = json!(reason);
+            container["lastState"]["terminated"]["exitCode"] = json!(code);
+            container
+        };
+        for (case, container, is_loop) in [
+            ("between crashes", restarted(3, 40, 39), true),
+            ("a little past the last run", restarted(3, 40, 70), true),
+            ("out of memory", ended("OOMKilled", 137), true),
+            ("mended", restarted(3, 40, 85), false),
+            ("mended after long runs", restarted(3, 500, 630), false),
+            ("waited for its database", restarted(6, 2, 16), false),
+            ("a reboot and one crash", restarted(2, 40, 5), false),
+            ("a reboot", ended("Unknown", 255), false),
+            ("exits on purpose", ended("Completed", 0), false),
+            ("one crash after days", restarted(9, 200_000, 5), false),
+        ] {
+            let found = relapse(&object(container), Timestamp::now());
+            assert_eq!(found.is_some(), is_loop, "{case}");
+        }
     }
 
     #[test]

@@ -12,6 +12,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::Resource;
 use kube::api::{ApiResource, DynamicObject};
 use kube::core::Selector;
+use quorate_proto::entrances::TRAEFIK;
 use quorate_proto::mask::Secrets;
 use quorate_proto::v1::{Code, Problem};
 use serde::{Deserialize, Serialize};
@@ -26,6 +27,8 @@ pub enum Controller {
 }
 
 impl Controller {
+    pub const ALL: [Self; 3] = [Self::Deployment, Self::DaemonSet, Self::StatefulSet];
+
     pub fn resource(self) -> ApiResource {
         match self {
             Controller::Deployment => ApiResource::erase::<Deployment>(&()),
@@ -111,6 +114,14 @@ impl Workload {
         Workload::system(Controller::DaemonSet, "kube-proxy")
     }
 
+    pub fn traefik() -> Self {
+        Workload {
+            kind: Controller::Deployment,
+            namespace: TRAEFIK.to_owned(),
+            name: TRAEFIK.to_owned(),
+        }
+    }
+
     /// The workload that an object of a manifest defines, if it is one.
     pub fn from_object(object: &Value) -> Option<Self> {
         let kind = Controller::deserialize(&object["kind"]).ok()?;
@@ -183,6 +194,18 @@ impl Workload {
     ) -> Result<Vec<PodHealth>, Problem> {
         read_pods(client, &self.pod_objects(client, rollout).await?).await
     }
+}
+
+/// The name and the rollout status of each workload of this kind in a namespace, without the pods.
+pub async fn rollouts(
+    client: &Client,
+    kind: Controller,
+    namespace: &str,
+) -> Result<Vec<(String, Rollout)>, Problem> {
+    let api = Api::<Object>::namespaced_with(client.clone(), namespace, &kind.resource());
+    let objects = api.list_cached(&everything()).await?.into_iter();
+    let named = objects.map(|it| Ok((it.name().to_owned(), Rollout::read(kind, it)?)));
+    named.collect()
 }
 
 impl Rollout {

@@ -1,4 +1,4 @@
-//! Creates quorate's storage class, and ends its being a default.
+//! Creates quorate's storage class, lets its claims grow, and ends its being a default.
 
 use crate::context::Context;
 use crate::kubernetes::claims::objects::{self, DEFAULT_CLASS};
@@ -18,10 +18,16 @@ pub async fn ensure(context: &Context, client: &Client, wanted: LocalClass) -> R
         if class.provisioner != PROVISIONER {
             return Err(name_is_taken(class));
         }
-        let removals = Value::from_iter(DEFAULT_CLASS.map(|key| (key, Value::Null)));
-        let patch = json!({"metadata": {"annotations": removals}});
-        let steps_down = wanted == LocalClass::Present && objects::is_default(class);
-        Ok(steps_down.then(|| class.unless_changed(patch)))
+        let mut patch = Value::Null;
+        if wanted == LocalClass::Present && objects::is_default(class) {
+            let removals = Value::from_iter(DEFAULT_CLASS.map(|key| (key, Value::Null)));
+            patch["metadata"]["annotations"] = removals;
+        }
+        // Only a person sets it to false.
+        if class.allow_volume_expansion.is_none() {
+            patch["allowVolumeExpansion"] = json!(true);
+        }
+        Ok((!patch.is_null()).then(|| class.unless_changed(patch)))
     };
     let classes = Api::<StorageClass>::all(client.clone());
     if classes.update(CLASS, change).await? {
@@ -30,6 +36,7 @@ pub async fn ensure(context: &Context, client: &Client, wanted: LocalClass) -> R
     let mut class = StorageClass {
         metadata: own_metadata(CLASS),
         provisioner: PROVISIONER.to_owned(),
+        allow_volume_expansion: Some(true),
         reclaim_policy: Some("Delete".to_owned()),
         volume_binding_mode: Some("WaitForFirstConsumer".to_owned()),
         ..StorageClass::default()

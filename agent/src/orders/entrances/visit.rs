@@ -9,28 +9,59 @@ use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::{TcpStream, lookup_host};
+use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout, timeout_at};
 use tokio_rustls::TlsConnector;
 
 /// Allows for one retransmission.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(2_500);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
-const MAX_VISITS: usize = 500;
+/// A visit that starts later might end after the order's 20 seconds, which would lose every outcome.
+const START_WITHIN: Duration = Duration::from_secs(5);
+/// Many hosts may lead to one pod, which a check must not overload.
+const PAGES_AT_ONCE: usize = 64;
+/// The published ports and the hosts of Ingresses fit.
+const MAX_VISITS: usize = 1_000;
 const NO_ROUTE: &[u8] = b"404 page not found\n";
 
 pub async fn run(order: &TryEntrances) -> Outcome {
-    let visits = order.visits.iter().take(MAX_VISITS).cloned().enumerate();
-    let tasks = JoinSet::from_iter(visits.map(|(at, visit)| async move {
-        let mut outcome = VisitOutcome::default();
-        if let Err(error) = make(&visit, &mut outcome).await {
-            outcome.error = error;
-        }
-        (at, outcome)
-    }));
+    let outcomes = in_turn(&order.visits, outcome_of).await;
+    Outcome::with(|result| result.visits = outcomes)
+}
+
+/// Starts the visits in their order. Those that get no turn in time have no outcome, so the coordinator calls them untried.
+async fn in_turn<F>(visits: &[Visit], start: impl Fn(Visit) -> F) -> Vec<VisitOutcome>
+where
+    F: Future<Output = VisitOutcome> + Send + 'static,
+{
+    let deadline = Instant::now() + START_WITHIN;
+    let turns = Arc::new(Semaphore::new(PAGES_AT_ONCE));
+    let mut tasks = JoinSet::new();
+    for (at, visit) in visits.iter().take(MAX_VISITS).enumerate() {
+        let asks_for_page = matches!(visit.kind(), VisitKind::Http | VisitKind::Https);
+        let turn = Arc::clone(&turns).acquire_many_owned(u32::from(asks_for_page));
+        let Ok(Ok(turn)) = timeout_at(deadline, turn).await else {
+            break;
+        };
+        let visiting = start(visit.clone());
+        tasks.spawn(async move {
+            let outcome = visiting.await;
+            drop(turn);
+            (at, outcome)
+        });
+    }
     let mut outcomes = tasks.join_all().await;
     outcomes.sort_by_key(|(at, _)| *at);
-    Outcome::with(|result| result.visits = outcomes.into_iter().map(|it| it.1).collect())
+    outcomes.into_iter().map(|it| it.1).collect()
+}
+
+async fn outcome_of(visit: Visit) -> VisitOutcome {
+    let mut outcome = VisitOutcome::default();
+    if let Err(error) = make(&visit, &mut outcome).await {
+        outcome.error = error;
+    }
+    outcome
 }
 
 async fn make(visit: &Visit, outcome: &mut VisitOutcome) -> Result<(), String> {
@@ -145,5 +176,30 @@ mod tests {
         visit.set_kind(VisitKind::Unspecified);
         let mut outcome = VisitOutcome::default();
         assert!(make(&visit, &mut outcome).await.is_err() && !outcome.connected);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn pages_take_turns_and_those_that_get_none_in_time_have_no_outcome() {
+        for (kind, takes_ms, made) in [
+            (VisitKind::Https, 100, 300),
+            (VisitKind::Https, 10_000, PAGES_AT_ONCE),
+            (VisitKind::Unspecified, 10_000, 300),
+        ] {
+            let visits = Vec::from_iter((0..300).map(|port| Visit {
+                port,
+                kind: kind.into(),
+                ..Visit::default()
+            }));
+            let answer = move |visit: Visit| async move {
+                tokio::time::sleep(Duration::from_millis(takes_ms)).await;
+                VisitOutcome {
+                    status: visit.port,
+                    ..VisitOutcome::default()
+                }
+            };
+            let outcomes = in_turn(&visits, answer).await;
+            let ports = visits.iter().take(made).map(|it| it.port);
+            assert!(outcomes.iter().map(|it| it.status).eq(ports), "{kind:?}");
+        }
     }
 }

@@ -92,6 +92,14 @@ pub async fn install(
     Ok(())
 }
 
+/// Removes the binaries that quorate has installed, and restores those that they have replaced.
+pub fn remove_all(paths: &Paths) -> Result<(), Problem> {
+    let digests = Digests::load(paths);
+    let all = PROGRAMS.into_iter().map(|name| paths.at(FOLDER).join(name));
+    all.filter(|file| digests.is_installed(file))
+        .try_for_each(|file| backups::undo(&file))
+}
+
 /// A package cannot take the place of a binary, which comes first in PATH.
 pub fn refuse_packages(paths: &Paths, plan: &Plan, installed: &Installed) -> Result<(), Problem> {
     let is_hidden = |name: &&str| {

@@ -88,6 +88,18 @@ fn kept(paths: &Paths) -> Option<ImageDigests> {
     )
 }
 
+/// Removes the imported images, except those that a container uses or that have a tag from somebody else. A failure is only a warning.
+pub async fn remove_all(context: &Context) {
+    let imports = imports(&context.paths);
+    let is_foreign = |name: &String| !name.contains('@') && !imports.contains_key(name);
+    for name in imports.keys() {
+        let mut cri = Cri::new(&context.paths);
+        if let Err(error) = cri.remove_if_unused(name, is_foreign, REMOVE_TIMEOUT).await {
+            return context.warn(format!("cannot remove the imported images: {error}"));
+        }
+    }
+}
+
 /// The archives for this node's role, in the order of the list.
 pub fn for_role(artifacts: &[ArtifactRef], member: bool) -> Vec<&ArtifactRef> {
     of_kind(artifacts, ArtifactKind::Image)

@@ -10,8 +10,8 @@ use crate::state::markers;
 use quorate_proto::v1::{ArtifactRef, Problem};
 
 /// Where quorate installs plain binaries.
-pub(super) const FOLDER: &str = "/usr/local/bin";
-const UNIT: &str = "/etc/systemd/system/kubelet.service";
+pub const FOLDER: &str = "/usr/local/bin";
+pub const UNIT: &str = "/etc/systemd/system/kubelet.service";
 const UNIT_DROPIN: &str = "/etc/systemd/system/kubelet.service.d/10-kubeadm.conf";
 /// Used instead when the administrator has a drop-in of that name. It sorts later, so that the delivered kubelet runs.
 pub(super) const SECOND_DROPIN: &str = "/etc/systemd/system/kubelet.service.d/11-quorate.conf";

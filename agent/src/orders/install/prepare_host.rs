@@ -1,17 +1,15 @@
 //! `quorate-agent prepare-host`, which the kubelet's unit runs before each start. Configuration files are not enough: other files,
 //! services and module blacklists override them at boot. This also updates nodes that an earlier release installed.
 
-use crate::context::{Artifacts, Context, Progress};
+use crate::context::Context;
 use crate::host::{files, flags, kernel, machine, swap};
 use crate::kubeadm::kubelet;
 use crate::kubeadm::layout::KUBELET_FLAGS;
 use crate::paths::Paths;
 use crate::state::markers;
-use quorate_proto::v1::{ArtifactRef, Code, Problem};
+use quorate_proto::v1::{Code, Problem};
 use serde_json::Value;
-use std::path::PathBuf;
-use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 const KUBELET_CONFIG: &str = "/var/lib/kubelet/config.yaml";
 /// systemd's default limit for starting a unit.
@@ -24,14 +22,7 @@ pub async fn prepare_host(paths: Paths) -> Result<(), Problem> {
     if !kernel::was_prepared(&paths) {
         return named;
     }
-    let context = Context {
-        paths,
-        order: Arc::default(),
-        material: None,
-        progress: Arc::new(Standalone),
-        artifacts: Arc::new(Standalone),
-        deadline: Instant::now() + LIMIT,
-    };
+    let context = Context::standalone(paths, LIMIT);
     // A module that cannot be loaded must not keep the sysctls from being set. `quorate check` reports it.
     prepare(&context, &["all".to_owned()]).await.and(named)
 }
@@ -97,27 +88,6 @@ fn refuses_swap(paths: &Paths) -> bool {
     let overridden =
         |flags: String| flags.contains("--fail-swap-on=false") || flags.contains("--config-dir");
     config["failSwapOn"] != false && !flags.any(overridden)
-}
-
-/// Stands in for the coordinator, since this runs without an order.
-struct Standalone;
-
-impl Progress for Standalone {
-    fn line(&self, text: &str) {
-        println!("{text}");
-    }
-
-    fn activity(&self, _: quorate_proto::v1::Activity) {}
-}
-
-#[tonic::async_trait]
-impl Artifacts for Standalone {
-    async fn fetch(&self, _: &ArtifactRef) -> Result<PathBuf, Problem> {
-        Err(Problem::new(
-            Code::ArtifactFetch,
-            "only orders fetch artifacts",
-        ))
-    }
 }
 
 #[cfg(test)]

@@ -1,24 +1,21 @@
 //! Cordons a node and evicts its pods, so disruption budgets are respected. `kubectl drain` evicts them, unless only some have to go.
 
 use super::cordon::{self, Change, Purpose};
-use super::{evicted, restart};
+use super::{budgets, evicted, restart};
 use crate::context::{Context, Done, Outcome};
 use crate::kubeadm::command::report_line;
 use crate::kubeadm::ownership;
 use crate::kubernetes::evictions;
 use crate::kubernetes::kubectl::kubectl;
-use crate::kubernetes::matching::covers;
 use crate::kubernetes::objects::pods;
 use crate::kubernetes::prelude::*;
-use k8s_openapi::api::core::v1::{Node, Pod};
+use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use quorate_proto::v1::{Code, DrainNode, Problem};
 use std::time::Duration;
 
 /// Added to kubectl's own timeout, so that it can print its reasons before it is killed.
 const MARGIN: Duration = Duration::from_secs(15);
-/// Bounds the pods that an error names.
-const NAMED_PODS: usize = 10;
 /// An unreachable kubelet never confirms that a pod has stopped. One second after its grace period, the pod is left to the reset.
 const WITHOUT_KUBELET: &str = "--skip-wait-for-delete-timeout=1";
 /// How many lines of kubectl's output to quote. They name the pods that were not evicted.
@@ -48,10 +45,13 @@ pub async fn run(context: &Context, order: &DrainNode) -> Done {
             "the next drain will not wait for these pods: {problem}"
         ));
     }
-    let drained = match order.before_unix {
-        0 => evict_all(context, client, order, node.is_ready()).await,
-        _ => restart::drain(context, client, order).await,
+    let evict = async {
+        match order.before_unix {
+            0 => evict_all(context, client, order, node.is_ready()).await,
+            _ => restart::drain(context, client, order).await,
+        }
     };
+    let drained = budgets::report_during(context, client, &order.name, evict).await;
     // The node stays in the cluster, so make it schedulable again.
     if drained.is_err()
         && let Err(other) = cordon::apply(client, &order.name, Change::Undo(purpose)).await
@@ -77,12 +77,12 @@ async fn evict_all(
     let Err(mut problem) = drained else {
         return Ok(());
     };
-    if let (Ok(pods), Ok(budgets)) = (
+    if let (Ok(pods), Ok(all_budgets)) = (
         pods::of_node(client, &order.name).await,
         all_of::<PodDisruptionBudget>(client).await,
     ) {
         // After a timeout, kubectl's own words name no budget. They stay in the step's log.
-        let causes = protected(&pods, &budgets);
+        let causes = budgets::protected(&pods, &all_budgets);
         if !causes.is_empty() && is_timeout(&problem.cause) {
             problem.cause = causes.join("; ");
         }
@@ -134,27 +134,6 @@ fn arguments(order: &DrainNode) -> Vec<String> {
         arguments.push("--force".to_owned());
     }
     arguments
-}
-
-/// Names the pods whose disruption budgets allow no eviction.
-fn protected(pods: &[Pod], budgets: &[PodDisruptionBudget]) -> Vec<String> {
-    let mut found = Vec::new();
-    for pod in pods {
-        for budget in budgets {
-            if budget.namespace_name() == pod.namespace_name()
-                && budget.status().disruptions_allowed == 0
-                && covers(budget, pod.labels())
-            {
-                let pod = pod.qualified_name();
-                let budget = budget.qualified_name();
-                found.push(format!(
-                    "pod {pod} is protected by PodDisruptionBudget {budget}"
-                ));
-            }
-        }
-    }
-    found.truncate(NAMED_PODS);
-    found
 }
 
 fn is_timeout(said: &str) -> bool {

@@ -132,7 +132,7 @@ async fn future_containerd(cluster: &ClusterConfig, offer: &Available<'_>) -> Op
         Origin::Source(_) if !cluster.containerd_version.is_empty() => {
             upstream(&cluster.containerd_version)
         }
-        Origin::Source(_) => candidate(&apt_policy(NAME).await?),
+        Origin::Source(_) => candidate(&apt_policy(NAME).await?, Minor::parse(&cluster.version)?),
         Origin::Present | Origin::Binary | Origin::Missing(_) => version_of(NAME, 2).await,
     }
 }
@@ -153,9 +153,9 @@ fn upstream(version: &str) -> Option<Version> {
 
 /// A candidate that is too old proves nothing, because the installation refreshes the package lists first. Ubuntu 22.04 was released
 /// with containerd 1.5, and has later versions among its updates.
-fn candidate(policy: &str) -> Option<Version> {
+fn candidate(policy: &str, kubernetes: Minor) -> Option<Version> {
     let line = policy.lines().find(|line| line.contains("Candidate:"))?;
-    upstream(line).filter(|version| *version >= OLDEST_CONTAINERD)
+    upstream(line).filter(|version| releases::accepts_containerd(kubernetes, *version))
 }
 
 /// The installation keeps the host's containerd settings. This names those that it cannot keep.
@@ -225,7 +225,7 @@ fn evaluate_containerd(
     let too_old = |cause: &str| {
         let what = format!("{shown} is older than this Kubernetes calls for");
         let problem = Problem::new(Code::ContainerdVersion, what).because(cause);
-        problem.next("provide a newer containerd as a package or an artifact; for Debian and Kubernetes 1.36 or later, `quorate artifacts pull -f FILE` adds one")
+        problem.next("provide a newer containerd as a package or an artifact; for Debian and Kubernetes 1.36 or later, `quorate artifacts pull -f FILE` adds one; for Ubuntu, first set kubernetes.containerd.version as quorate-supported-versions(7) describes")
     };
     if version < OLDEST_CONTAINERD {
         return fatal(NAME, too_old("the kubelet needs containerd 1.6 or later"));
@@ -273,11 +273,12 @@ mod tests {
     }
 
     #[test]
-    fn containerd_1_ends_with_kubernetes_1_37() {
+    fn containerd_1_ends_with_kubernetes_1_38() {
         for (containerd, minor, expected) in [
-            ((1, 7, 24), 37, Warning),
-            ((1, 7, 24), 38, Fatal),
-            ((2, 2, 0), 38, Good),
+            ((1, 7, 24), 38, Warning),
+            ((1, 7, 24), 39, Fatal),
+            ((2, 2, 0), 39, Warning),
+            ((2, 3, 0), 39, Good),
         ] {
             let finding = evaluate_containerd(Some(containerd), Some((1, minor, 0)), false);
             assert_eq!(finding.severity(), expected, "{containerd:?} {minor}");
@@ -333,7 +334,8 @@ mod tests {
             (Some((1, 6, 20)), Some((1, 33, 4)), Warning),
             (Some((1, 7, 28)), Some((1, 35, 0)), Good),
             (Some((1, 7, 28)), Some((1, 36, 0)), Warning),
-            (Some((2, 2, 1)), Some((1, 38, 0)), Good),
+            (Some((2, 2, 1)), Some((1, 36, 0)), Good),
+            (Some((2, 3, 9)), Some((1, 38, 0)), Good),
         ] {
             let finding = evaluate_containerd(containerd, cluster, false);
             assert_eq!(finding.severity(), expected);
@@ -380,13 +382,18 @@ mod tests {
 
     #[test]
     fn outdated_package_lists_do_not_refuse_a_fresh_machine() {
-        for (version, expected) in [
-            ("1.5.9-0ubuntu3", None),
-            ("(none)", None),
-            ("1.6.20~ds1-1+deb12u3", Some((1, 6, 20))),
+        for (version, kubernetes, expected) in [
+            ("1.5.9-0ubuntu3", 33, None),
+            ("(none)", 33, None),
+            ("1.6.20~ds1-1+deb12u3", 38, Some((1, 6, 20))),
+            ("1.7.12-0ubuntu4", 39, None),
         ] {
             let policy = format!("containerd:\n  Installed: (none)\n  Candidate: {version}\n");
-            assert_eq!(candidate(&policy), expected, "{version}");
+            assert_eq!(
+                candidate(&policy, Minor(1, kubernetes)),
+                expected,
+                "{version}"
+            );
         }
     }
 }

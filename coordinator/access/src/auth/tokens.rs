@@ -23,7 +23,7 @@ const MAX_TTL: Duration = Duration::from_secs(7 * 24 * 3600);
 const MAX_PUSH_TTL: Duration = Duration::from_secs(365 * 24 * 3600);
 const SECRET_BYTES: usize = 32;
 /// The token's record holds the certificate of each machine, and is rewritten for each.
-const MAX_COUNT: u32 = 250;
+pub const MAX_COUNT: u32 = 250;
 
 /// Which machines may enroll with a token.
 #[derive(Default)]

@@ -71,6 +71,8 @@ pub struct Contents {
     files: BTreeMap<String, Member>,
     /// Docker stores a repeated layer as a symbolic link.
     links: BTreeMap<String, String>,
+    /// The archive has entries, but not the empty blocks that end one.
+    pub lacks_end: bool,
 }
 
 impl Contents {
@@ -78,12 +80,14 @@ impl Contents {
         let mut contents = Contents::default();
         let mut archive = tar::Archive::new(archive);
         let mut kept_bytes = 0;
+        let mut has_entries = false;
         let damaged = |error: io::Error| Flaw::Truncated(error.to_string());
         for (count, entry) in archive.entries().map_err(damaged)?.enumerate() {
             let entry = entry.map_err(|error| match count {
                 0 => Flaw::Foreign(error.to_string()),
                 _ => damaged(error),
             })?;
+            has_entries = true;
             let name = cleaned(&String::from_utf8_lossy(&entry.path_bytes()));
             let kind = entry.header().entry_type();
             if let Some(target) = entry.link_name_bytes().filter(|_| kind.is_symlink()) {
@@ -100,7 +104,8 @@ impl Contents {
             }
         }
         // gzip's checksum follows the end of the archive.
-        io::copy(&mut archive.into_inner(), &mut io::sink()).map_err(damaged)?;
+        let rest = io::copy(&mut archive.into_inner(), &mut io::sink()).map_err(damaged)?;
+        contents.lacks_end = has_entries && rest == 0;
         Ok(contents)
     }
 

@@ -206,6 +206,13 @@ fn an_archive_that_is_cut_short_is_refused() {
 }
 
 #[test]
+fn an_archive_that_ends_between_two_files_is_cut_short() {
+    let whole = Files::default().with("VERSION", "1.0").tar();
+    let problem = inspected(&whole[..2 * 512]).unwrap_err();
+    assert!(problem.what.contains("cut short"), "{problem}");
+}
+
+#[test]
 fn an_archive_without_images_is_rejected() {
     let only = |name, content: &str| Files::default().with(name, content).tar();
     for wrong in [

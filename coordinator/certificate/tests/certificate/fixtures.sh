@@ -46,6 +46,7 @@ cert by-p521 leaf app p521-ca 100 $site -sha512
 cert p521-impostor other P521 - 900 $ca
 
 cat int.crt root.crt >chain.pem
+openssl x509 -in root.crt -outform der -out root.der
 openssl x509 -in leaf.crt -outform der -out leaf.der
 openssl x509 -in leaf.crt -addtrust serverAuth -out trusted.pem
 openssl req -in leaf.csr -outform der -out csr.der

@@ -4,6 +4,7 @@
 mod assemble;
 mod files;
 mod issued;
+mod trusted;
 
 use std::collections::BTreeMap;
 use std::fs;

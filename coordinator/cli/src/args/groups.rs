@@ -16,6 +16,7 @@ const GROUPS: [(&str, &[&str]); 9] = [
             "operation",
             "logs",
             "console",
+            "notifications",
             "support-bundle",
         ],
     ),
@@ -29,7 +30,7 @@ const GROUPS: [(&str, &[&str]); 9] = [
     ),
     (
         "Administer quorate",
-        &["coordinator", "user", "audit", "serve"],
+        &["coordinator", "user", "audit", "serve", "uninstall"],
     ),
     ("Ship an application", &["installer", "application"]),
     ("Short forms", &["nodes", "backup", "restore", "recover"]),

@@ -1,6 +1,6 @@
 //! Arguments of `installer` and `application`.
 
-use super::{ChangeArgs, DownloadArgs, DryRunArgs, OutputArgs, WatchArgs};
+use super::{ApplicationLogsArgs, ChangeArgs, DownloadArgs, DryRunArgs, OutputArgs, WatchArgs};
 use crate::download::distribution::parse_platform;
 use clap::{Args, Subcommand};
 use quorate_artifacts::Platform;
@@ -35,9 +35,9 @@ pub enum InstallerCommand {
     },
     /// Install the application on this machine, or update it
     ///
-    /// Without options, a first installation continues in the browser.
+    /// Without options, a first installation continues in the browser. Once quorate is installed, see quorate-run-installer(7).
     #[command(hide = true, override_usage = "sudo ./INSTALLER [OPTIONS]")]
-    Run(RunArgs),
+    Run(Box<RunArgs>),
 }
 
 #[derive(Debug, Args)]
@@ -168,6 +168,9 @@ pub struct AnswerArgs {
     /// Settings as Helm values, instead of the form; can be repeated
     #[arg(long, value_name = "[CHART=]FILE")]
     pub values: Vec<String>,
+    /// Add these answers to the settings that have failed, instead of starting from what runs
+    #[arg(long)]
+    pub continue_draft: bool,
     /// Host name that visitors use, for HTTPS
     #[arg(long, alias = "host", value_name = "NAME")]
     pub hostname: Option<String>,
@@ -183,6 +186,27 @@ pub struct AnswerArgs {
     /// Whether visitors of the host name are sent from port 80 to HTTPS
     #[arg(long, value_name = "BOOL")]
     pub https_redirect: Option<bool>,
+    /// Addresses or ranges of the proxies in front, with commas; '' trusts none; can be repeated
+    #[arg(long, alias = "trusted-proxy", value_name = "ADDRESSES")]
+    pub trusted_proxies: Vec<String>,
+    /// Whether Traefik logs each request
+    #[arg(long, value_name = "BOOL")]
+    pub access_log: Option<bool>,
+    /// Your company's CA, which the application then trusts, as PEM, DER or PKCS#7; can be repeated
+    #[arg(long, value_name = "FILE")]
+    pub ca: Vec<PathBuf>,
+    /// Remove the CAs that you have given
+    #[arg(long, conflicts_with = "ca")]
+    pub remove_ca: bool,
+    /// Proxy through which the application reaches the internet, as http://USER@HOST:PORT; '' removes it
+    #[arg(long, value_name = "URL")]
+    pub proxy: Option<String>,
+    /// File with the password of the proxy's user
+    #[arg(long, value_name = "FILE", requires = "proxy")]
+    pub proxy_password_file: Option<PathBuf>,
+    /// Names and subnets that the application reaches without the proxy, with commas
+    #[arg(long, value_name = "HOSTS")]
+    pub no_proxy: Option<String>,
 }
 
 #[derive(Debug, Args)]
@@ -210,6 +234,15 @@ pub struct DeployArgs {
 pub enum ApplicationCommand {
     /// Show the application's state, versions and licence; exit with 3 unless it is ready
     Status(OutputArgs),
+    /// List the workloads and their containers, with restarts, CPU, memory and volumes
+    Workloads(OutputArgs),
+    /// Print the log of a workload or a pod
+    ///
+    /// Examples:
+    ///   quorate application logs web --follow
+    ///   quorate application logs db-0 --previous
+    #[command(verbatim_doc_comment)]
+    Logs(ApplicationLogsArgs),
     /// Apply new settings, a new licence, or what waits in the console
     Apply {
         /// First drop the update and the settings that wait in the console
@@ -220,6 +253,20 @@ pub enum ApplicationCommand {
         #[command(flatten)]
         deploy: DeployArgs,
     },
+    /// Run one of the vendor's commands in the application, or list them
+    ///
+    /// A terminal asks for a secret that the command requires. Exits with 1 unless the command exits with 0.
+    ///
+    /// Examples:
+    ///   quorate application run
+    ///   quorate application run reset-password user=alice
+    ///   quorate application run reset-password user=alice --from-file password=new.txt
+    #[command(verbatim_doc_comment)]
+    Run(RunCommandArgs),
+    /// List the last changes, with their settings and why any has failed
+    History(OutputArgs),
+    /// Show the passwords that were generated at the installation
+    Passwords(OutputArgs),
     /// Stop the running change; the last version is put back once any migration has ended
     Stop,
     /// End a migration that hangs, which can damage the application's data
@@ -261,4 +308,18 @@ pub enum ApplicationCommand {
         #[command(flatten)]
         deploy: DeployArgs,
     },
+}
+
+#[derive(Debug, Args)]
+pub struct RunCommandArgs {
+    /// The command [default: list the commands and their arguments]
+    pub name: Option<String>,
+    /// The values of its arguments
+    #[arg(value_name = "ARGUMENT=VALUE")]
+    pub values: Vec<String>,
+    /// Read an argument's value from a file, or from standard input with -
+    #[arg(long, value_name = "ARGUMENT=FILE", requires = "name")]
+    pub from_file: Vec<String>,
+    #[command(flatten)]
+    pub output: OutputArgs,
 }

@@ -1,4 +1,4 @@
-//! Arguments of `logs`.
+//! Arguments of `logs` and `application logs`.
 
 use clap::{Args, ValueEnum};
 use quorate_proto::limits::LOG_LINES;
@@ -11,6 +11,24 @@ pub struct LogsArgs {
     /// Component to print the logs of
     #[arg(value_enum, default_value_t)]
     pub component: Component,
+    #[command(flatten)]
+    pub reading: ReadingArgs,
+}
+
+#[derive(Debug, Args)]
+pub struct ApplicationLogsArgs {
+    /// Workload or pod [default: one that is in trouble, or else the first]
+    #[arg(value_name = "WORKLOAD|POD")]
+    pub workload: Option<String>,
+    /// Container or init container [default: one that crashes, or else the pod's default]
+    #[arg(short, long, value_name = "NAME")]
+    pub container: Option<String>,
+    #[command(flatten)]
+    pub reading: ReadingArgs,
+}
+
+#[derive(Clone, Copy, Debug, Args)]
+pub struct ReadingArgs {
     /// Stream new lines until interrupted
     #[arg(short, long)]
     pub follow: bool,
@@ -18,6 +36,7 @@ pub struct LogsArgs {
     #[arg(
         long,
         short = 'n',
+        visible_alias = "lines",
         value_name = "N",
         default_value_t = 200,
         value_parser = clap::value_parser!(u32).range(..=i64::from(LOG_LINES))

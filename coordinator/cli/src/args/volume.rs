@@ -13,6 +13,18 @@ pub enum VolumeCommand {
         #[command(flatten)]
         output: OutputArgs,
     },
+    /// Enlarge a claim
+    ///
+    /// No pod restarts, and updates of the claim's chart keep the size. A claim cannot shrink again.
+    #[command(verbatim_doc_comment)]
+    Grow {
+        /// The claim, as NAMESPACE/NAME
+        claim: String,
+        /// Its new size, such as 20Gi
+        size: String,
+        #[command(flatten)]
+        cluster: ClusterArgs,
+    },
     /// Send the data of claims to the location of the backups now
     ///
     /// Only what has changed is sent. Pods pause briefly. A claim is backed up with the others of its

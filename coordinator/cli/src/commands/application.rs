@@ -1,6 +1,8 @@
 //! `quorate application`, which does what the application's pages in the console do.
 
 mod answers;
+pub mod comeback;
+mod commands;
 mod data;
 mod follow;
 mod narration;
@@ -14,6 +16,7 @@ use crate::failure::{Failure, Outcome};
 use crate::output::show;
 use crate::render::Show;
 use crate::render::application::ways_in;
+use crate::render::history::History;
 pub use answers::Answers;
 use quorate_proto::v1::*;
 use quorate_text::{clean, clean_lines};
@@ -30,7 +33,19 @@ pub async fn run(session: &Session<'_>, command: ApplicationCommand) -> Outcome<
             .into());
     }
     match command {
+        ApplicationCommand::Workloads(output) => show(
+            session.streams,
+            output.output,
+            &application.workloads().await?,
+        ),
+        ApplicationCommand::Logs(args) => super::logs::of_application(&application.api, args).await,
         ApplicationCommand::Status(output) => {
+            let is_failing = |chart: &Finding| chart.severity() > Severity::Ok;
+            if application.before.workloads.iter().any(is_failing) {
+                // The status is of use without them.
+                let list = application.workloads().await.unwrap_or_default();
+                application.before.crashes = list.crashes;
+            }
             show(session.streams, output.output, &application.before)?;
             Ok(Exit::of_health(
                 application.before.state.parse() == Ok(ApplicationState::Ready),
@@ -59,6 +74,23 @@ pub async fn run(session: &Session<'_>, command: ApplicationCommand) -> Outcome<
                 .apply(&answers, Default::default(), &deploy)
                 .await
         }
+        ApplicationCommand::Run(args) => {
+            commands::run(session.streams, &application.api, &application.before, args).await
+        }
+        ApplicationCommand::History(output) => {
+            let history = History {
+                history: application.before.history,
+                chart_names: application.before.chart_names,
+            };
+            show(session.streams, output.output, &history)
+        }
+        ApplicationCommand::Passwords(output) => {
+            let request = ShowApplicationPasswordsRequest {};
+            let shown = application
+                .api
+                .call(Client::show_application_passwords, request);
+            show(session.streams, output.output, &shown.await?)
+        }
         ApplicationCommand::Stop => {
             let request = StopApplicationChangeRequest {};
             let stopped = application
@@ -82,7 +114,7 @@ pub async fn run(session: &Session<'_>, command: ApplicationCommand) -> Outcome<
             Ok(Exit::Ok)
         }
         ApplicationCommand::RevertData { copy, plan } => {
-            data::revert(&application.api, &application.before, copy, &plan).await
+            data::revert(&application, copy, &plan).await
         }
         ApplicationCommand::Backups(args) => {
             data::set_backups(&application.api, &application.before, args).await
@@ -140,11 +172,17 @@ impl<'a> Application<'a> {
             .await
     }
 
+    async fn workloads(&self) -> Outcome<WorkloadList> {
+        let request = ListWorkloadsRequest {};
+        self.api.call(Client::list_workloads, request).await
+    }
+
     pub async fn edit(&self, request: ConfigureApplicationRequest) -> Outcome<()> {
-        self.api
-            .call(Client::configure_application, request)
-            .await
-            .map(drop)
+        let answer = self.api.call(Client::configure_application, request);
+        for SettingProblem { path, message, .. } in answer.await?.problems {
+            self.api.streams.warn(&format!("{path} {message}"));
+        }
+        Ok(())
     }
 
     async fn discard(&self) -> Outcome<()> {
@@ -189,6 +227,11 @@ impl<'a> Application<'a> {
         let now = self.status().await?;
         let line = format!("{} {} is {}.", now.title, now.version, now.state);
         self.api.streams.note(clean(&line));
+        let has_passwords = now.forms.iter().any(|form| !form.generated.is_empty());
+        if has_passwords && now.version != self.before.version {
+            let line = "To look up the generated passwords: quorate application passwords";
+            self.api.streams.note(line);
+        }
         let advice = ways_in(&now, &self.api.streams.err_style());
         match (advice.trim_end(), &now.link_problem) {
             ("", _) => {}

@@ -5,10 +5,13 @@ mod checks;
 mod cluster_file;
 mod firewall;
 mod image_ids;
+mod inputs;
 mod later_revision;
 mod lost_release;
-mod machine;
+pub(super) mod machine;
 mod previous;
+mod probes;
+mod public_cas;
 mod recipe;
 mod repack;
 mod restore;
@@ -16,6 +19,7 @@ mod review;
 mod run;
 mod samples;
 mod schemas;
+mod size;
 
 use super::Session;
 use crate::args::{InstallerCommand, LicenceArgs};
@@ -47,7 +51,7 @@ pub async fn run(session: &Session<'_>, command: InstallerCommand) -> Outcome<Ex
             }
         }
         InstallerCommand::Verify { file, vendor } => drop(run::verify(streams, &file, &vendor)?),
-        InstallerCommand::Run(args) => return run::run(session, args).await,
+        InstallerCommand::Run(args) => return run::run(session, *args).await,
     }
     Ok(Exit::Ok)
 }

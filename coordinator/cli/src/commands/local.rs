@@ -155,7 +155,7 @@ pub async fn serve(streams: &Streams, args: ServeArgs, daemon: Serve) -> Outcome
     let filter = EnvFilter::try_from_env("QUORATE_LOG").unwrap_or_else(|_| EnvFilter::new("info"));
     let log = tracing_subscriber::fmt()
         .with_env_filter(filter)
-        .with_writer(std::io::stderr)
+        .with_writer(|| quorate_system::log::Writer)
         .with_ansi(streams.err_style().color);
     // The journal adds its own timestamps.
     if std::env::var_os("JOURNAL_STREAM").is_some() {

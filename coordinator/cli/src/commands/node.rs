@@ -14,7 +14,7 @@ use quorate_text::clean;
 
 pub async fn list(session: &Session<'_>, args: NodesArgs) -> Outcome<Exit> {
     let api = &session.open().await?;
-    let request = ListNodesRequest {
+    let mut request = ListNodesRequest {
         cluster: args.cluster.unwrap_or_default(),
         role: word(args.role),
         state: word(args.state),
@@ -25,6 +25,7 @@ pub async fn list(session: &Session<'_>, args: NodesArgs) -> Outcome<Exit> {
     let on_terminal = session.streams.out_style(false).is_terminal() && format == Format::Table;
     let limit = args.limit.limit.or(on_terminal.then_some(MAX_ROWS as u32));
     let filtered = args.limit.limit.is_some() || request != ListNodesRequest::default();
+    request.with_status = true;
     let mut response = paging::all(api, Client::list_nodes, &request, limit).await?;
     if !response.next_page_token.is_empty() && args.limit.limit.is_none() && args.state.is_none() {
         let lost = ListNodesRequest {

@@ -4,7 +4,7 @@ mod restore;
 
 use super::change::Change;
 use super::{Session, resolve_cluster, restore_points};
-use crate::args::{DryRunArgs, PlacedClaimsArgs, VolumeCommand};
+use crate::args::{PlacedClaimsArgs, VolumeCommand};
 use crate::connect::{Api, Client};
 use crate::exit::Exit;
 use crate::failure::{Failure, Outcome};
@@ -12,10 +12,12 @@ use crate::output::show;
 use crate::render::volumes::StoredBackups;
 use quorate_proto::v1::switch_volumes_request::To;
 use quorate_proto::v1::{
-    BackUpVolumesRequest, ListVolumesRequest, Problem, StatusRequest, SwitchVolumesRequest,
+    BackUpVolumesRequest, GrowVolumeRequest, ListVolumesRequest, Problem, StatusRequest,
+    SwitchVolumesRequest,
 };
 use quorate_state::backups::ShowsProgress;
 use quorate_text::clean;
+use quorate_text::units::bytes;
 use std::convert::Infallible;
 use std::time::Duration;
 
@@ -37,6 +39,23 @@ pub async fn run(session: &Session<'_>, command: VolumeCommand) -> Outcome<Exit>
                 .await?;
             show(streams, output.output, &list)?;
             ok_unless(list.unknown)
+        }
+        VolumeCommand::Grow {
+            claim,
+            size,
+            cluster,
+        } => {
+            let api = &session.open().await?;
+            let cluster = resolve_cluster(api, cluster.cluster).await?;
+            let request = GrowVolumeRequest {
+                cluster,
+                claim,
+                size,
+            };
+            let grown = api.long(Client::grow_volume, request).await?;
+            let size = bytes(grown.requested_bytes);
+            streams.note(format!("{} now asks for {size}.", clean(&grown.claim)));
+            Ok(Exit::Ok)
         }
         VolumeCommand::Backup {
             claims,
@@ -87,7 +106,7 @@ pub async fn run(session: &Session<'_>, command: VolumeCommand) -> Outcome<Exit>
                 node: String::new(),
                 to: Some(To::Copy(copy.unwrap_or_default())),
             };
-            revert(api, request, &plan).await
+            revert(api, request, Change::planned(api, &plan)).await
         }
         VolumeCommand::Prune(args) => super::prune::run(&session.open().await?, args).await,
         VolumeCommand::AcceptEmpty(args) => {
@@ -141,10 +160,9 @@ async fn request(api: &Api<'_>, args: &PlacedClaimsArgs, to: To) -> Outcome<Swit
 pub async fn revert(
     api: &Api<'_>,
     mut request: SwitchVolumesRequest,
-    args: &DryRunArgs,
+    change: Change<'_>,
 ) -> Outcome<Exit> {
     let plan = api.long(Client::plan_switch, request.clone()).await?;
-    let change = Change::planned(api, args);
     change.present_plan(&plan, &plan.refusals)?;
     change.confirm_typed("All writes since the copy are lost.", &request.cluster)?;
     // A newer copy may have been made since the plan.

@@ -87,6 +87,14 @@ impl<'a> Cache<'a> {
         })
     }
 
+    /// Downloads a file, and compares it with the checksum in `URL.sha256sum`.
+    pub async fn url_with_published_checksum(&self, url: &str) -> Result<PathBuf, Problem> {
+        let line = self.document(&format!("{url}.sha256sum")).await?;
+        let line = String::from_utf8_lossy(&line);
+        let hex = line.split_whitespace().next().unwrap_or_default();
+        self.url(url, &format!("sha256:{hex}")).await
+    }
+
     /// Reads a small document whose digest is not known.
     pub async fn document(&self, url: &str) -> Result<Vec<u8>, Problem> {
         let body = self.send(url, 0).await;

@@ -4,7 +4,7 @@ use super::cache::{Cache, failed};
 use flate2::read::GzDecoder;
 use quorate_artifacts::Platform;
 use quorate_artifacts::runtime_packages::{CONTAINERD_PROGRAMS, Runtime};
-use quorate_proto::releases::{self, CONTAINERD_2_ONLY, Minor, PINNED_REVISION};
+use quorate_proto::releases::{self, CONTAINERD_2_ONLY, Minor, PINNED_REVISION, Version};
 use quorate_proto::v1::{ArtifactRef, ClusterConfig, Problem};
 use quorate_system::files::problem;
 use std::fs::{self, File};
@@ -14,8 +14,10 @@ use std::path::{Path, PathBuf};
 pub const PACKAGE: &str = "containerd";
 pub const DOWNLOADS: &str = "https://github.com";
 /// The branch 2.3 has long-term support.
-const VERSION: &str = "2.3.4";
-const RUNC_VERSION: &str = "1.4.3";
+const VERSION: &str = "2.3.9";
+const RUNC_VERSION: &str = "1.5.4";
+/// A cluster file may name this patch release of the branch, or any later one.
+const OLDEST_NAMED: Version = (2, 3, 4);
 
 /// The SHA-256 checksums of the projects' files for an architecture.
 struct Checksums<'a> {
@@ -27,13 +29,13 @@ struct Checksums<'a> {
 const CHECKSUMS: [Checksums<'static>; 2] = [
     Checksums {
         architecture: "amd64",
-        containerd: "9d68969855fbf676cdb8ed758e420fb048d61f984f61de3e53eddfebe484d168",
-        runc: "f6ae8efc0fa40079e1475e97cbe9d1bd3f106a28d6af78a11d9f1bd565515e60",
+        containerd: "53b589b39b35444d712dfc605754adb72b866fe14b09b991706ef50475fa5736",
+        runc: "cb3340bc6f990d86cb1bd0167f2e74fdf0c035238adac367960f623838f95a1c",
     },
     Checksums {
         architecture: "arm64",
-        containerd: "a985fbb7e18fc0362d31a055338f5d7b0e087a3e27f14c70d1c5965399a29f95",
-        runc: "633301e2e32f8a5ad54031aab4901eb00308bec677dd15faa2751e8f9dab5ca4",
+        containerd: "ed7d26cbf312ff51162888821d92170b18f55ed5776a585bf67cecae87c62e26",
+        runc: "bfe0d025eef4c1da81e025e8cca5cc542063ae166d0c870fa63ebee640ca8124",
     },
 ];
 
@@ -45,9 +47,21 @@ pub enum Need {
     Required,
 }
 
+/// The patch release of the pinned branch that the cluster file names, if it names one.
+fn named(cluster: &ClusterConfig) -> Option<String> {
+    let (minor, patch) = releases::parse_exact(&cluster.containerd_version)?;
+    let version = (minor.0, minor.1, patch?);
+    let is_offered = minor == Minor::of(OLDEST_NAMED) && version >= OLDEST_NAMED;
+    is_offered.then(|| releases::dotted(version))
+}
+
+fn version(cluster: &ClusterConfig) -> String {
+    named(cluster).unwrap_or_else(|| VERSION.to_owned())
+}
+
 pub fn need(cluster: &ClusterConfig, platform: &Platform) -> Option<Need> {
     if !cluster.containerd_version.is_empty() {
-        return (cluster.containerd_version == VERSION).then_some(Need::Required);
+        return named(cluster).map(|_| Need::Required);
     }
     let kubernetes = Minor::parse(&cluster.version)?;
     let need = match kubernetes < CONTAINERD_2_ONLY {
@@ -60,13 +74,15 @@ pub fn need(cluster: &ClusterConfig, platform: &Platform) -> Option<Need> {
 /// Whether the platform has this package, or one of containerd 2 that the user has chosen.
 pub fn is_among<'a>(
     artifacts: impl IntoIterator<Item = &'a ArtifactRef>,
+    cluster: &ClusterConfig,
     platform: &Platform,
 ) -> bool {
+    let packed = format!("{}{PINNED_REVISION}", version(cluster));
     let is_chosen = |deb: &ArtifactRef| {
         let is_version_2 = releases::parse_version(&deb.version) >= Some((2, 0, 0));
         is_version_2 && !deb.version.ends_with(PINNED_REVISION)
     };
-    let is_current = |deb: &ArtifactRef| deb.version.strip_suffix(PINNED_REVISION) == Some(VERSION);
+    let is_current = |deb: &ArtifactRef| deb.version == packed;
     let mut all = artifacts.into_iter().filter(|deb| platform.supports(deb));
     all.any(|deb| deb.package.starts_with(PACKAGE) && (is_current(deb) || is_chosen(deb)))
 }
@@ -75,26 +91,37 @@ pub fn is_among<'a>(
 pub async fn packages(
     cache: &Cache<'_>,
     downloads: &str,
+    cluster: &ClusterConfig,
     architecture: &str,
 ) -> Result<[PathBuf; 2], Problem> {
     let mut all = CHECKSUMS.iter();
     let checksums = all.find(|known| known.architecture == architecture);
     let unknown = || failed(PACKAGE, format!("none is pinned for {architecture}"));
-    download_and_pack(cache, downloads, checksums.ok_or_else(unknown)?).await
+    download_and_pack(
+        cache,
+        downloads,
+        &version(cluster),
+        checksums.ok_or_else(unknown)?,
+    )
+    .await
 }
 
 async fn download_and_pack(
     cache: &Cache<'_>,
     downloads: &str,
+    version: &str,
     checksums: &Checksums<'_>,
 ) -> Result<[PathBuf; 2], Problem> {
     let site = downloads.trim_end_matches('/');
     let architecture = checksums.architecture;
     let download = async |url: String, hex: &str| cache.url(&url, &format!("sha256:{hex}")).await;
     let url = format!(
-        "{site}/containerd/containerd/releases/download/v{VERSION}/containerd-{VERSION}-linux-{architecture}.tar.gz"
+        "{site}/containerd/containerd/releases/download/v{version}/containerd-{version}-linux-{architecture}.tar.gz"
     );
-    let archive = download(url, checksums.containerd).await?;
+    let archive = match version {
+        VERSION => download(url, checksums.containerd).await?,
+        _ => cache.url_with_published_checksum(&url).await?,
+    };
     let url =
         format!("{site}/opencontainers/runc/releases/download/v{RUNC_VERSION}/runc.{architecture}");
     let runc = download(url, checksums.runc).await?;
@@ -103,7 +130,7 @@ async fn download_and_pack(
     unpack(&archive, &folder).map_err(|error| problem("unpack", &archive, &error))?;
     let runtime = Runtime {
         architecture,
-        containerd_version: VERSION,
+        containerd_version: version,
         containerd: &folder,
         runc_version: RUNC_VERSION,
         runc: &runc,
@@ -150,7 +177,11 @@ mod tests {
         for (system, kubernetes, named, expected) in [
             ("debian-12", "v1.35.2", "", None),
             ("debian-12", "v1.37.1", "", Some(Need::Recommended)),
-            ("debian-13", "v1.38.0", "", Some(Need::Required)),
+            ("debian-13", "v1.38.0", "", Some(Need::Recommended)),
+            ("debian-13", "v1.39.0", "", Some(Need::Required)),
+            ("debian-13", "v1.37.1", "2.3.4", Some(Need::Required)),
+            ("debian-13", "v1.37.1", "2.3.99", Some(Need::Required)),
+            ("debian-13", "v1.37.1", "2.4.0", None),
             ("debian-13", "v1.37.1", "1.7.24", None),
             ("ubuntu-24.04", "v1.38.0", "", None),
             ("ubuntu-24.04", "v1.33.4", VERSION, Some(Need::Required)),
@@ -175,7 +206,10 @@ mod tests {
             false => (200, "another archive".to_owned()),
         };
         let site = format!("http://{}/", web_server(usize::MAX, respond).await);
-        let refused = packages(&cache, &site, "arm64").await.unwrap_err();
+        let cluster = ClusterConfig::default();
+        let refused = packages(&cache, &site, &cluster, "arm64")
+            .await
+            .unwrap_err();
         assert!(refused.cause.contains(CHECKSUMS[1].containerd), "{refused}");
 
         // The server sends only text.
@@ -187,7 +221,9 @@ mod tests {
         let cached = cache.folder.join("blobs").join(checksums.containerd);
         fs::write(cached, archive()).unwrap();
         let pack = async || {
-            let files = download_and_pack(&cache, &site, &checksums).await.unwrap();
+            let files = download_and_pack(&cache, &site, VERSION, &checksums)
+                .await
+                .unwrap();
             files.map(|file| quorate_artifacts::describe(&file).unwrap())
         };
         let debs = pack().await;
@@ -195,6 +231,21 @@ mod tests {
         let closure = quorate_artifacts::closure(&[format!("{PACKAGE}={VERSION}")], &debs, "arm64");
         assert_eq!(closure.debs, debs);
         let [arm64, amd64] = ["debian-12/arm64", "debian-12/amd64"].map(parse_platform);
-        assert!(is_among(&debs, &arm64.unwrap()) && !is_among(&debs, &amd64.unwrap()));
+        let [arm64, amd64] = [arm64.unwrap(), amd64.unwrap()];
+        assert!(is_among(&debs, &cluster, &arm64) && !is_among(&debs, &cluster, &amd64));
+
+        // The server publishes the checksum of a later patch release.
+        let published = format!("{}  containerd.tar.gz", checksums.containerd);
+        let site = web_server(usize::MAX, move |_, _: &str| (200, published.clone())).await;
+        let site = format!("http://{site}");
+        let later = download_and_pack(&cache, &site, "2.3.99", &checksums).await;
+        let later = later
+            .unwrap()
+            .map(|file| quorate_artifacts::describe(&file).unwrap());
+        let cluster = ClusterConfig {
+            containerd_version: "2.3.99".to_owned(),
+            ..cluster
+        };
+        assert!(is_among(&later, &cluster, &arm64) && !is_among(&debs, &cluster, &arm64));
     }
 }

@@ -11,7 +11,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 pub const DOWNLOADS: &str = "https://get.helm.sh";
-const VERSION: &str = "v4.2.4";
+const VERSION: &str = "v4.3.3";
 
 /// The helm in `PATH` if it has the architecture and a supported version, and otherwise the one that Helm publishes.
 pub async fn binary(
@@ -35,13 +35,7 @@ pub async fn binary(
         "{}/helm-{VERSION}-linux-{architecture}.tar.gz",
         downloads.trim_end_matches('/')
     );
-    let sums = cache.document(&format!("{url}.sha256sum")).await?;
-    let hex = String::from_utf8_lossy(&sums)
-        .split_whitespace()
-        .next()
-        .unwrap_or_default()
-        .to_owned();
-    let archive = cache.url(&url, &format!("sha256:{hex}")).await?;
+    let archive = cache.url_with_published_checksum(&url).await?;
     let target = cache.scratch_file("helm")?;
     match unpack(&archive, &target) {
         Ok(true) => Ok(target),

@@ -3,17 +3,21 @@
 
 use super::cache::Cache;
 use super::distribution::{Mirrors, SourceFile};
-use super::tool;
+use super::{repository, tool};
 use crate::progress;
 use quorate_artifacts::Platform;
 use quorate_proto::debian::repository::copying;
 use quorate_proto::debian::version::apt_argument;
 use quorate_proto::v1::{AptSource, HostFacts, Problem};
+use quorate_system::clock;
 use quorate_system::files::problem;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
+
+/// The key of [`Sources::extra`], beside apt's configuration.
+const KEY_FILE: &str = "key.asc";
 
 /// Where the packages come from.
 pub struct Sources<'a> {
@@ -75,7 +79,18 @@ pub async fn download(
         output.map_err(|it| it.at(platform.to_string()))
     };
     // A source that fails may not be needed.
-    let updated = apt(&["update", "--error-on=any"], &[]).await;
+    let update = async || apt(&["update", "--error-on=any"], &[]).await;
+    let mut updated = update().await;
+    // Before Debian 13, apt refuses an expired key.
+    if updated.is_err()
+        && let Some(source) = &sources.extra
+        && let Some(key) =
+            repository::renewed_key(cache, source, clock::unix().unsigned_abs()).await
+    {
+        let file = config.with_file_name(KEY_FILE);
+        fs::write(&file, key).map_err(|error| problem("write", &file, &error))?;
+        updated = update().await;
+    }
     let argument = |text: &String| match text.split_once('=') {
         Some((package, version)) => apt_argument(package, Some(version)),
         None => text.clone(),
@@ -119,7 +134,8 @@ fn file_name(line: &str) -> Option<String> {
     ))
 }
 
-/// The machine's own settings, such as a proxy, stay in effect. Its hooks do not, because they act on the machine.
+/// The machine's own settings, such as a proxy, stay in effect. Its hooks do not, because they act on the machine. Neither does its
+/// variant of the architecture, such as amd64v3, whose packages need a newer processor than a node may have.
 fn configure(
     config: &Path,
     folder: &Path,
@@ -136,7 +152,7 @@ fn configure(
         fs::create_dir_all(it)?;
     }
     if let Some(source) = &sources.extra {
-        let key = config.with_file_name("key.asc");
+        let key = config.with_file_name(KEY_FILE);
         fs::write(&key, &source.key_pem)?;
         let fields = source.line.lines();
         let fields = Vec::from_iter(fields.filter(|it| !it.trim_end().ends_with(':')));
@@ -154,6 +170,7 @@ fn configure(
     let architecture = &platform.architecture;
     let text = format!(
         r#"#clear APT::Architectures;
+#clear APT::Architecture-Variants;
 #clear APT::Default-Release;
 #clear APT::Update;
 #clear APT::Install;

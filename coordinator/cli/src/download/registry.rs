@@ -1,7 +1,7 @@
 //! Reads manifests and blobs from OCI registries, with the mirrors, CAs and credentials of the cluster file.
 
 use super::cache::{Body, CONNECT_TIMEOUT, Cache, READ_TIMEOUT, failed};
-use data_encoding::BASE64;
+use super::logins;
 use oci_client::client::{
     BlobResponse, Certificate, CertificateEncoding, ClientConfig, ClientProtocol,
 };
@@ -67,6 +67,7 @@ impl<'a> Registries<'a> {
             .get(wanted.registry())
             .map(|it| it.mirrors.clone());
         let mut errors = Vec::new();
+        let mut is_refused = false;
         for server in mirrors
             .into_iter()
             .flatten()
@@ -85,9 +86,21 @@ impl<'a> Registries<'a> {
             if matches!(&error, OciDistributionError::RequestError(it) if it.is_connect()) {
                 self.unreachable.borrow_mut().insert(server, reason.clone());
             }
+            is_refused |= matches!(
+                error,
+                OciDistributionError::UnauthorizedError { .. }
+                    | OciDistributionError::AuthenticationFailure(_)
+            );
             errors.push(reason);
         }
-        Err(failed(name, errors.join("\n")))
+        let problem = failed(name, errors.join("\n"));
+        Err(match is_refused {
+            true => problem.next(format!(
+                "check the name; if it is private, put a login for {} into `registries` in the cluster file, or run `helm registry login` or `docker login` as this user, without a credential helper",
+                wanted.registry()
+            )),
+            false => problem,
+        })
     }
 
     fn repository(
@@ -138,37 +151,12 @@ impl<'a> Registries<'a> {
                 ),
             },
             auth: match settings.username.is_empty() {
-                true => docker_login(host).unwrap_or(RegistryAuth::Anonymous),
+                true => logins::stored(host).unwrap_or(RegistryAuth::Anonymous),
                 false => RegistryAuth::Basic(settings.username, settings.password),
             },
             name: name.to_owned(),
         })
     }
-}
-
-/// The credentials that `docker login` has stored in its own file. Credential helpers are not run.
-fn docker_login(host: &str) -> Option<RegistryAuth> {
-    let folder = std::env::var_os("DOCKER_CONFIG")
-        .map(PathBuf::from)
-        .or_else(|| Some(std::env::home_dir()?.join(".docker")))?;
-    let config: Value =
-        serde_json::from_slice(&std::fs::read(folder.join("config.json")).ok()?).ok()?;
-    let key = if host == "docker.io" {
-        "https://index.docker.io/v1/"
-    } else {
-        host
-    };
-    let pair = String::from_utf8(
-        BASE64
-            .decode(config["auths"][key]["auth"].as_str()?.as_bytes())
-            .ok()?,
-    )
-    .ok()?;
-    let (username, password) = pair.split_once(':')?;
-    Some(RegistryAuth::Basic(
-        username.to_owned(),
-        password.to_owned(),
-    ))
 }
 
 impl Repository<'_> {

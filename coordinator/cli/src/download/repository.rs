@@ -84,12 +84,13 @@ async fn search(
     Ok(best)
 }
 
-/// The repository with the key that it publishes, renewed if that is due at the Unix time `now`.
-pub async fn source(cache: &Cache<'_>, uri: &str, now: u64) -> Result<AptSource, Problem> {
+/// The repository with the key that it publishes, even if that has expired. Debian 13's apt accepts the signature of an ended release with
+/// that copy of the key, and with no later one.
+pub async fn source(cache: &Cache<'_>, uri: &str) -> Result<AptSource, Problem> {
     let url = file(uri, "Release.key");
     let key = read(cache, &url).await?;
     let key = key.ok_or_else(|| cache::failed(&url, "it does not exist".to_owned()))?;
-    let mut source = AptSource {
+    let source = AptSource {
         line: format!("Types: deb\nURIs: {uri}\nSuites: /\n"),
         key_pem: String::from_utf8_lossy(&key).into_owned(),
     };
@@ -97,15 +98,13 @@ pub async fn source(cache: &Cache<'_>, uri: &str, now: u64) -> Result<AptSource,
         let cause = "it is not an ASCII-armored OpenPGP key".to_owned();
         return Err(cache::failed(&url, cause));
     }
-    renew_key(cache, &mut source, now).await;
     Ok(source)
 }
 
-/// Replaces a key that is due with the newest published copy of the same key. apt reports it if none is valid.
-pub async fn renew_key(cache: &Cache<'_>, source: &mut AptSource, now: u64) {
-    let Some(mut key) = Keyring::parse(&source.key_pem) else {
-        return;
-    };
+/// The newest published copy of a key that is due at the Unix time `now`, if it is newer than the source's.
+pub async fn renewed_key(cache: &Cache<'_>, source: &AptSource, now: u64) -> Option<String> {
+    let mut key = Keyring::parse(&source.key_pem)?;
+    let mut renewed = None;
     for url in source.uri().map(key_urls).unwrap_or_default() {
         if !is_due(&key, now) {
             break;
@@ -115,9 +114,10 @@ pub async fn renew_key(cache: &Cache<'_>, source: &mut AptSource, now: u64) {
         };
         let published = String::from_utf8_lossy(published.as_deref().unwrap_or_default());
         if Keyring::parse(&published).is_some_and(|it| key.renew(&it)) {
-            source.key_pem = key.armored();
+            renewed = Some(key.armored());
         }
     }
+    renewed
 }
 
 /// `None` if the file does not exist.

@@ -2,12 +2,12 @@
 
 use super::plan::Outline;
 use super::status::addons;
-use super::volumes::explained;
+use super::volumes::{explained, shared};
 use super::{Show, check, count, entrances, section};
 use crate::failure::problem_lines;
 use quorate_proto::problem::WARNING;
 use quorate_proto::v1::{
-    ApplicationStatus, ApplicationStep, DeployApplicationResponse, KeptData, Severity,
+    ApplicationStatus, ApplicationStep, Code, DeployApplicationResponse, KeptData, Severity,
 };
 use quorate_system::clock;
 use quorate_text::units::{ms, rfc3339, took};
@@ -28,7 +28,8 @@ impl Show for ApplicationStatus {
             (true, false) => "yes, except for the parts below",
             (false, _) => "no",
         };
-        let rows: [(&str, &str); 13] = [
+        let outbound = self.outbound.clone().unwrap_or_default();
+        let rows: [(&str, &str); 15] = [
             ("Application:", &self.title),
             ("State:", &self.state),
             ("Version:", &self.version),
@@ -47,6 +48,8 @@ impl Show for ApplicationStatus {
                 "Ports:",
                 &entrances::summary(&self.published_ports, self.external_balancer),
             ),
+            ("Trusted CAs:", &outbound.cas.join("; ")),
+            ("Proxy:", &outbound.proxy),
             ("Link:", &self.link),
         ];
         let rows = rows
@@ -57,6 +60,11 @@ impl Show for ApplicationStatus {
             .steps
             .iter()
             .filter(|_| self.busy || self.failure.is_some());
+        let comeback = self
+            .comeback
+            .iter()
+            .filter(|it| it.busy || it.failure.is_some());
+        let steps = steps.chain(comeback.flat_map(|it| &it.steps));
         let mut text = clean_lines(rows.chain(steps.flat_map(step_lines)));
         let mut components = self.workloads.clone();
         for component in &mut components {
@@ -72,8 +80,24 @@ impl Show for ApplicationStatus {
             &addons::table(&components, style),
             style,
         );
+        for crash in &self.crashes {
+            text += &format!("\n{}", super::workloads::crash(crash));
+        }
+        let failing = self
+            .workloads
+            .iter()
+            .filter(|it| it.severity() > Severity::Ok);
+        for problem in failing.filter_map(|it| it.problem.as_ref()) {
+            // The lines of a crash say more than its finding.
+            if problem.code != Code::CrashLoop || self.crashes.is_empty() {
+                text += &format!("\n{}", problem_lines(problem, "  ", style));
+            }
+        }
         if !self.volume_problems.is_empty() {
             text += &format!("\n{}", explained(&self.volume_problems));
+        }
+        if !self.shared_claims.is_empty() {
+            text += &format!("\n{}", shared(&self.shared_claims));
         }
         if !self.fragile.is_empty() {
             let parts = self.fragile.iter().map(|part| format!("  {}", part.what));
@@ -88,6 +112,9 @@ impl Show for ApplicationStatus {
                 "\nThe last change has failed: {}",
                 problem_lines(failure, "  ", style)
             );
+        }
+        if self.draft_failed {
+            text += "\nA new change leaves out the failed one's answers, unless it has --continue-draft. To try them again: quorate application apply\n";
         }
         if let Some(kept) = &self.kept_data {
             text += &format!("\n{}", kept_data(kept));

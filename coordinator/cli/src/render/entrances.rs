@@ -14,6 +14,20 @@ pub fn table(ports: &[PublishedPort], style: &Style) -> String {
         .render(style)
 }
 
+/// Like [`summary`], above the [`table`] that has the ports.
+pub fn heading(ports: &[PublishedPort], external_balancer: bool) -> String {
+    let Some(first) = ports.first() else {
+        return String::new();
+    };
+    let addresses = first.addresses.join(", ");
+    match external_balancer {
+        true => format!(
+            "your load balancer must forward these TCP ports to the same ports of {addresses}"
+        ),
+        false => format!("TCP at {addresses}"),
+    }
+}
+
 /// Where the ports are, or what the user's own load balancer has to do with them.
 pub fn summary(ports: &[PublishedPort], external_balancer: bool) -> String {
     let Some(first) = ports.first() else {

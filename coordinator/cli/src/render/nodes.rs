@@ -3,7 +3,7 @@
 use super::{Show, counts, roles};
 use quorate_proto::v1::{HostFacts, ListNodesResponse, NodeInfo};
 use quorate_text::units::{bytes, duration, ms, rfc3339};
-use quorate_text::{Cell, Style, Table, Tone};
+use quorate_text::{Cell, Style, Table, Tone, readiness};
 use std::time::Duration;
 
 /// The clock offset from which etcd and certificate checks can be affected.
@@ -39,6 +39,12 @@ impl Show for ListNodesResponse {
             })
             .column("DISK FREE", |(_, host)| {
                 known(host.disk_bytes, bytes(host.disk_free_bytes))
+            })
+            .column("READY", |(node, _)| {
+                Cell::state(node.status.as_ref().map_or("", readiness::of_node))
+            })
+            .text("DETAIL", |(node, _)| {
+                node.status.as_ref().map_or("", |it| it.detail.as_str())
             })
             .wide("SEEN AT", |(node, _)| rfc3339(node.last_seen_unix_ms))
             .wide("VERSION", |(node, _)| &node.agent_version)

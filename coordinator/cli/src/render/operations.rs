@@ -17,6 +17,7 @@ impl Show for ListOperationsResponse {
             .column("STARTED", |one| style.when(one.started_unix_ms))
             .column("DURATION", |one| duration_of(one, style.now_ms))
             .column("USER", |one| &one.ordered_by)
+            .text("SUBJECT", |one| &one.subject)
             .text("PROBLEM", |one| {
                 one.problem.clone().unwrap_or_default().what
             })

@@ -144,9 +144,9 @@ fn nodes() {
     assert_eq!(
         fixtures::nodes().table(&STYLE),
         "\
-NAME  AGENT      SEEN    CLUSTER  ROLES          ZONE  ADDRESS         CPUS  MEMORY  DISK FREE
-cp1   connected  4s ago  prod     control-plane  a     10.0.0.11       2     4 GiB   31 GiB
-new   lost       never   -        -              -     192.0.2.2:4000  -     -       -
+NAME  AGENT      SEEN    CLUSTER  ROLES          ZONE  ADDRESS         CPUS  MEMORY  DISK FREE  READY  DETAIL
+cp1   connected  4s ago  prod     control-plane  a     10.0.0.11       2     4 GiB   31 GiB     yes    -
+new   lost       never   -        -              -     192.0.2.2:4000  -     -       -          -      -
 "
     );
     let wide = fixtures::nodes().table(&WIDE);
@@ -161,9 +161,9 @@ fn operations() {
     assert_eq!(
         fixtures::operations().table(&STYLE),
         "\
-ID    CLUSTER  KIND   STATE    STARTED  DURATION  USER        PROBLEM
-01k9  prod     apply  running  46s ago  46s       admin/root  -
-01k9  prod     apply  failed   46s ago  46s       admin/root  cp3 did not start
+ID    CLUSTER  KIND   STATE    STARTED  DURATION  USER        SUBJECT  PROBLEM
+01k9  prod     apply  running  46s ago  46s       admin/root  -        -
+01k9  prod     apply  failed   46s ago  46s       admin/root  -        cp3 did not start
 "
     );
 }

@@ -5,8 +5,8 @@ use super::plan::Outline;
 use quorate_planner::history::age::Observer;
 use quorate_planner::history::{History, Point};
 use quorate_proto::v1::{
-    BackUpVolumesResponse, ListVolumesResponse, PlanSwitchResponse, Problem, VolumeBackup,
-    VolumeLine,
+    BackUpVolumesResponse, ListVolumesResponse, PlanSwitchResponse, Problem, SharedClaim,
+    VolumeBackup, VolumeLine,
 };
 use quorate_state::backups::volume_backup;
 use quorate_text::units::{bytes, rfc3339};
@@ -118,6 +118,15 @@ pub fn explained(problems: &[Problem]) -> String {
         )
     };
     problems.iter().map(text).collect()
+}
+
+/// One line for each claim.
+pub fn shared(claims: &[SharedClaim]) -> String {
+    let line = |it: &SharedClaim| {
+        let (claim, node) = (one_line(&it.claim), one_line(&it.node));
+        format!("All pods that share {claim} run on {node}, which has its data.\n")
+    };
+    claims.iter().map(line).collect()
 }
 
 fn below(problems: &[Problem]) -> String {

@@ -79,8 +79,8 @@ async fn writes_a_standalone_kubeconfig() {
     assert!(printed.out.starts_with("apiVersion: v1\n"), "{printed:?}");
     cli.run(0, "audit")
         .await
-        .out_has("c: root for 3600 s")
-        .out_has("c: bob for");
+        .out_has("c: kubeconfig of root for 3600 s")
+        .out_has("c: kubeconfig of bob for");
 }
 
 #[tokio::test]

@@ -77,6 +77,7 @@ impl Harness {
     pub async fn new() -> Self {
         let env = TestEnv::new().await;
         let world = World::new(&[]);
+        world.state().queried = Some(Arc::clone(&env.daemon.parts.engine.shared.agents));
         env.daemon.parts.engine.stop();
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let context = ContextFile {

@@ -3,7 +3,7 @@
 use super::activity_lines::ActivityLines;
 use super::changes::{Changes, without_numbers};
 use super::lines::Lines;
-use super::rows::{ROWS, Row, State, reason, rows};
+use super::rows::{ROWS, Row, State, rows};
 use super::summary::SummaryLines;
 use crate::args::ProgressMode;
 use crate::failure::Outcome;
@@ -14,7 +14,7 @@ use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressState, P
 use quorate_planner::model::Phase;
 use quorate_planner::progress::Reason;
 use quorate_proto::problem::WARNING;
-use quorate_proto::v1::{NodeProgress, OperationEvent};
+use quorate_proto::v1::OperationEvent;
 use quorate_system::clock;
 use quorate_text::units::rfc3339;
 use quorate_text::{clean, one_line};
@@ -49,8 +49,6 @@ impl Warnings {
 enum Mode {
     Live(Live),
     Plain(SummaryLines, Lines, ActivityLines),
-    /// Prints each phase of a node once. It has the lines that it has printed.
-    Customer(BTreeSet<String>),
     Json,
     /// Prints only connection notes.
     Silent,
@@ -70,11 +68,7 @@ impl<'a> View<'a> {
         View::of(streams, mode)
     }
 
-    pub fn for_customer(streams: &'a Streams) -> Self {
-        View::of(streams, Mode::Customer(BTreeSet::new()))
-    }
-
-    /// A view for waiting on another user's operation.
+    /// A view for waiting on another user's operation, or on one whose progress the caller shows.
     pub fn silent(streams: &'a Streams) -> Self {
         View::of(streams, Mode::Silent)
     }
@@ -133,20 +127,6 @@ impl<'a> View<'a> {
                         .note(format!("{}  {}", rfc3339(now), log_line(event)));
                 }
             }
-            Mode::Customer(printed) => {
-                for node in &changed {
-                    let what = for_customer(node);
-                    if let Some(line) =
-                        what.map(|what| format!("  {}: {}", clean(&node.node), one_line(what)))
-                        && printed.insert(without_numbers(&line))
-                    {
-                        self.streams.note(line);
-                    }
-                }
-                if shows_line {
-                    self.streams.note(format!("  {}", log_line(event)));
-                }
-            }
             Mode::Json => output::json_line(self.streams, event)?,
             Mode::Silent => {}
         }
@@ -157,20 +137,9 @@ impl<'a> View<'a> {
     pub fn note(&self, text: &str) {
         match &self.mode {
             Mode::Live(live) => live.note(text),
-            Mode::Plain(..) | Mode::Customer(_) | Mode::Json | Mode::Silent => {
-                self.streams.note(text)
-            }
+            Mode::Plain(..) | Mode::Json | Mode::Silent => self.streams.note(text),
         }
     }
-}
-
-/// The phase in a customer's words, or why the node waits or has failed.
-fn for_customer(node: &NodeProgress) -> Option<&str> {
-    let phase: Phase = node.phase.parse().ok()?;
-    let is_held_up = matches!(phase, Phase::Waiting | Phase::Failed);
-    let awaits_report = reason(node) == Some(Reason::NextReport);
-    let has_cause = is_held_up && !awaits_report && !node.detail.is_empty();
-    phase.for_customer().or(has_cause.then_some(&node.detail))
 }
 
 fn log_line(event: &OperationEvent) -> String {

@@ -3,7 +3,7 @@
 use super::change::Change;
 use super::failures::is_admin;
 use super::record::{S3_CA, S3_SECRET, State, change_key};
-use super::{Application, cluster_file, refused};
+use super::{Application, cluster_file, refused, remedy};
 use quorate_installer::deployment::Attachments;
 use quorate_proto::v1::{
     ApplicationBackups, ApplyRequest, ApplyResponse, Code, PlanRequest, Problem,
@@ -135,8 +135,7 @@ fn section(
             (Vec::from_iter(recipient), None, None)
         }
         (None, _) => {
-            let next =
-                "get the key first, in the console or with: quorate application backups --key FILE";
+            let next = remedy::BACKUP_KEY;
             return Err(refused("the backups have no key yet", next));
         }
         (Some(_), Some(_)) => {

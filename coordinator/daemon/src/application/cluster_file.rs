@@ -45,17 +45,20 @@ pub fn updated(
     new: &ApplicationRelease,
 ) -> Result<ClusterFile, Problem> {
     let mut current = parse(current)?;
-    let new = of_vendor(new)?;
+    let (old, new) = (of_vendor(old)?, of_vendor(new)?);
     let charts = format!("{APPLICATION}/");
-    current
-        .kubernetes
-        .addons
-        .retain(|addon| !addon.chart.iter().any(|path| path.starts_with(&charts)));
-    let mut file: ClusterFile = typed(pruned(merge(
-        &tree(&of_vendor(old)?),
-        &tree(&current),
-        &tree(&new),
-    )))?;
+    current.kubernetes.addons.retain(|addon| {
+        !addon
+            .chart
+            .iter()
+            .chain(&addon.path)
+            .any(|path| path.starts_with(&charts))
+    });
+    let mut file: ClusterFile = typed(pruned(merge(&tree(&old), &tree(&current), &tree(&new))))?;
+    // The customer's settings of Traefik must not keep it when the vendor takes it away.
+    if old.has_traefik() && !new.has_traefik() {
+        file.ingress = new.ingress;
+    }
     // A build stops adding the class once a chart has storage of its own, but claims may still use it.
     file.storage.local = file.storage.local.or(current.storage.local);
     // The same goes for a load balancer of the vendor's. Visitors may use the ports that Services have until that has taken them.
@@ -148,7 +151,10 @@ fn pruned(value: Value) -> Value {
 }
 
 pub fn text(file: &ClusterFile) -> String {
-    let tree = tree(file);
+    let mut tree = tree(file);
+    if tree["ingress"].as_object().is_some_and(|it| it.len() == 1) {
+        tree["ingress"] = tree["ingress"]["controller"].take();
+    }
     let fields = tree
         .as_object()
         .into_iter()
@@ -208,6 +214,46 @@ fn has_balancer_role(file: &ClusterFile) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_update_merges_both_forms_of_ingress() {
+        const PROXY: &str = "{trustedProxies: [192.0.2.7]}";
+        let file = |ingress: &str| {
+            format!("{{name: c, distribution: kubeadm, nodes: [], ingress: {ingress}}}")
+        };
+        let release = |ingress: &str| ApplicationRelease {
+            name: "c".to_owned(),
+            cluster_file: file(ingress),
+            ..ApplicationRelease::default()
+        };
+        for (old, customers, new, expected) in [
+            ("traefik", "traefik", "{}", json!("traefik")),
+            (
+                "{args: [--api]}",
+                "{args: [--api]}",
+                "traefik",
+                json!("traefik"),
+            ),
+            (
+                "traefik",
+                "none",
+                "{accessLog: true}",
+                json!({"controller": "none", "accessLog": true}),
+            ),
+            ("traefik", PROXY, "null", json!(null)),
+            (
+                "traefik",
+                PROXY,
+                "{args: [--api]}",
+                json!({"controller": "traefik", "trustedProxies": ["192.0.2.7"], "args": ["--api"]}),
+            ),
+        ] {
+            let current = file(customers).replacen("[]", "[{name: n1, roles: worker}]", 1);
+            let merged = updated(&current, &release(old), &release(new)).unwrap();
+            let written: Value = quorate_proto::yaml::from_str(&text(&merged)).unwrap();
+            assert_eq!(written["ingress"], expected, "{old} {customers} {new}");
+        }
+    }
 
     #[test]
     fn an_update_brings_the_storage_class_and_takes_it_away_only_if_it_says_so() {

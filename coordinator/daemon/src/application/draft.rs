@@ -1,10 +1,11 @@
 //! Takes an installer file, settings and a licence into the draft.
 
 use super::change::Change;
-use super::record::{Draft, State, draft_key};
-use super::{Application, https, refused};
+use super::fresh_start;
+use super::record::{State, draft_key};
+use super::{Application, https, ingress, outbound, refused};
 use quorate_artifacts::{Chunks, Upload};
-use quorate_installer::deployment::{self, Deployment, Settings};
+use quorate_installer::deployment::{self, Deployment, is_within};
 use quorate_proto::v1::{
     ApplicationChart, ApplicationRelease, ArtifactRef, ConfigureApplicationRequest,
     ConfigureApplicationResponse, Problem, SettingProblem,
@@ -12,7 +13,7 @@ use quorate_proto::v1::{
 use quorate_setup::backup;
 use quorate_store::{Key, Transaction};
 use quorate_system::files;
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::io::SeekFrom;
 use std::path::Path;
 use tokio::io::{AsyncReadExt, AsyncSeekExt};
@@ -251,38 +252,16 @@ pub fn answer(
     state: &mut State,
     request: ConfigureApplicationRequest,
 ) -> Result<Vec<SettingProblem>, Problem> {
-    if let Some(applied) = state.applied.as_ref().filter(|_| request.discard) {
-        (state.draft, state.change) = (Draft::default(), Change::default());
-        // A version that could not be put back is what the next change tries again.
-        if let Some(installed) = state
-            .installed
-            .clone()
-            .filter(|installed| installed != applied)
-        {
-            let Deployment {
-                release,
-                mut settings,
-                licence,
-                https,
-                ..
-            } = installed.on(&applied.release);
-            for chart in applied.settings.keys() {
-                settings.entry(chart.clone()).or_insert_with(|| Settings {
-                    values: json!({}),
-                    ..Settings::default()
-                });
-            }
-            state.draft = Draft {
-                release: Some(release),
-                settings,
-                licence,
-                https,
-                ..Draft::default()
-            };
-        }
+    if request.discard && state.applied.is_some() {
+        (state.draft, state.change) = (fresh_start::clean_draft(state), Change::default());
     }
     if request.discard_file {
         (state.draft.release, state.draft.offsets) = (None, Vec::new());
+    }
+    if request.continue_draft {
+        state.draft.has_failed = false;
+    } else if has_answers(&request) || fresh_start::has_update(state) {
+        fresh_start::leave_out_failed_draft(state)?;
     }
     if !request.licence.is_empty() {
         state.draft.licence = Some(request.licence);
@@ -293,6 +272,18 @@ pub fn answer(
             answer,
             quorate_system::clock::now(),
         )?);
+    }
+    if let Some(answer) = &request.outbound {
+        let (new_id, now) = (
+            ulid::Ulid::generate().to_string(),
+            quorate_system::clock::now(),
+        );
+        state.draft.outbound = Some(outbound::choose(&state.drafted()?, answer, new_id, now)?);
+    }
+    if let Some(answer) = &request.ingress {
+        let drafted = state.drafted()?;
+        let present = state.ingress(&drafted);
+        state.draft.ingress = Some(ingress::choose(drafted.ingress, present, answer)?);
     }
     let drafted = state.drafted()?;
     let mut problems = Vec::new();
@@ -310,7 +301,7 @@ pub fn answer(
             .filter(Value::is_object);
         let mut patch = patch.ok_or_else(|| invalid("the settings are not a map"))?;
         // The valid part is kept, so that the user need not type a secret again.
-        for problem in drafted.patched(chart, &patch)?.problems(chart)? {
+        for problem in mistakes(state, &drafted, &drafted.patched(chart, &patch)?, chart)? {
             deployment::remove(&mut patch, &problem.path);
             problems.push(problem);
         }
@@ -324,6 +315,40 @@ pub fn answer(
             .extend(valid.settings.remove_entry(&name));
     }
     Ok(problems)
+}
+
+fn has_answers(request: &ConfigureApplicationRequest) -> bool {
+    let without_answers = ConfigureApplicationRequest {
+        discard: request.discard,
+        discard_file: request.discard_file,
+        ..Default::default()
+    };
+    *request != without_answers
+}
+
+/// What is wrong with the chart's settings. The values that quorate has yet to set are left to the review.
+fn mistakes(
+    state: &State,
+    before: &Deployment,
+    patched: &Deployment,
+    chart: &ApplicationChart,
+) -> Result<Vec<SettingProblem>, Problem> {
+    let reserved = patched.reserved(chart).into_iter().map(|it| it.path);
+    let generated = patched.lacking_passwords().into_iter();
+    let generated = generated.filter(|it| it.0.name == chart.name);
+    let mut awaited = Vec::from_iter(reserved.chain(generated.map(|it| it.1)));
+    awaited.retain(|path| patched.setting(&chart.name, path).is_none());
+    let mut all = patched.problems(chart)?;
+    all.retain(|it| {
+        !awaited
+            .iter()
+            .any(|path| is_within(&it.path, &path.dotted()))
+    });
+    all.extend(patched.futile_since(before, chart));
+    let lost = state.installed.iter();
+    let lost = lost.flat_map(|installed| patched.passwords_lost_since(installed));
+    all.extend(lost.filter(|problem| problem.chart == chart.name));
+    Ok(all)
 }
 
 fn choose_data_directory(

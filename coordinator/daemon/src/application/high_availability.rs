@@ -2,7 +2,7 @@
 
 use super::change::{Balancer, Goal};
 use super::record::State;
-use super::{Application, refused};
+use super::{Application, refused, remedy};
 use quorate_planner::application::{self as planner, Progress};
 use quorate_proto::ports::VIRTUAL_IP_PORT;
 use quorate_proto::v1::{DeployApplicationRequest, DeployApplicationResponse, Problem};
@@ -34,7 +34,7 @@ impl Application {
         {
             return Err(refused(
                 "the machine is not connected, or is a node already",
-                "choose another one: quorate node list",
+                remedy::FREE_MACHINE,
             )
             .at(name));
         }
@@ -52,7 +52,7 @@ impl Application {
                     "high availability needs three machines, and has {}",
                     machines.len()
                 ),
-                "add machines in the console, or with: quorate token create --count 2\na worker must first leave the cluster: quorate node remove NAME",
+                remedy::ADD_MACHINES,
             ));
         }
         let address = host_port(&endpoint);

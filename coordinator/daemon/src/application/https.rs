@@ -1,9 +1,10 @@
 //! Takes the customer's host name and certificate into the draft, and from there into the cluster file (pure).
 
-use super::refused;
+use super::{refused, remedy};
 use quorate_certificate::Certificate;
 use quorate_engine::api::entrances;
 use quorate_installer::deployment::{Attachments, Deployment, Site};
+use quorate_installer::inputs::Inputs;
 use quorate_proto::v1::{ApplicationRelease, HttpsAnswer, HttpsStatus, Problem};
 use quorate_spec::file::{self, ClusterFile};
 use quorate_spec::https::{invalid, read};
@@ -18,10 +19,7 @@ pub fn site(present: Option<Site>, answer: &HttpsAnswer, now: SystemTime) -> Res
         ("", Some(present)) => present.hostname.clone(),
         ("", None) => {
             let what = "HTTPS needs the host name that visitors use";
-            return Err(refused(
-                what,
-                "give it in the console, or with --hostname NAME",
-            ));
+            return Err(refused(what, remedy::HOSTNAME));
         }
         (given, _) => quorate_spec::https::hostname(given)
             .map_err(|what| refused(what, "correct the host name"))?,
@@ -47,16 +45,19 @@ pub fn site(present: Option<Site>, answer: &HttpsAnswer, now: SystemTime) -> Res
 }
 
 fn for_other_name(kept: &Certificate, hostname: &str) -> Result<Certificate, Problem> {
-    let next =
-        "give a certificate for the new name too, or have quorate issue one (--issue-certificate)";
+    let next = remedy::CERTIFICATE;
     quorate_certificate::assemble(&[&kept.chain_pem, &kept.key_pem], hostname)
         .map_err(|error| invalid(error).at("the present certificate").next(next))
 }
 
-/// What the draft's site will be. Unless the customer has said, a name that is in use keeps its redirect, and a new one gets it.
-pub fn describe(site: &Site, in_use: Option<&HttpsStatus>) -> HttpsStatus {
+/// What the draft's site will be. Unless the customer has said, a name that is in use keeps its redirect.
+pub fn describe(
+    site: &Site,
+    in_use: Option<&HttpsStatus>,
+    redirects_new_name: bool,
+) -> HttpsStatus {
     let in_use = in_use.filter(|it| it.hostname == site.hostname);
-    let unasked = in_use.is_none_or(|it| it.redirects);
+    let unasked = in_use.map_or(redirects_new_name, |it| it.redirects);
     HttpsStatus {
         redirects: site.redirect.unwrap_or(unasked),
         ..entrances::describe(&site.hostname, site.certificate.as_ref())
@@ -69,7 +70,8 @@ pub fn has_traefik(release: &ApplicationRelease) -> bool {
 
 /// Whether anything of the release would use a host name.
 pub fn takes_hostname(release: &ApplicationRelease) -> bool {
-    has_traefik(release) || release.charts.iter().any(|it| !it.hostname_path.is_empty())
+    let mut inputs = release.charts.iter().map(|it| Inputs::of(release, it));
+    has_traefik(release) || inputs.any(|it| !it.hostname.is_empty())
 }
 
 /// A section that the customer has written into the file stays, until the deployment's changes.

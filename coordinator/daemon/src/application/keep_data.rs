@@ -1,7 +1,7 @@
 //! The local copy of the data before an update, and the offer to return to it after a failed one.
 
 use super::record::State;
-use super::{Application, refused};
+use super::{Application, refused, remedy};
 use quorate_engine::api::volumes::CopyRequest;
 use quorate_planner::application::ChangeStep;
 use quorate_proto::v1::{
@@ -70,9 +70,9 @@ impl Attempts {
 
 /// What a person can do instead of correcting the cause, if an update lacks the way back that this step provides.
 pub(super) fn how_to_accept(step: ChangeStep) -> Option<String> {
-    let (what, flag) = match step {
-        ChangeStep::BackUp => ("a backup", "--accept-no-backup"),
-        ChangeStep::KeepData => ("a copy", "--accept-no-copy"),
+    let advice = match step {
+        ChangeStep::BackUp => remedy::ACCEPT_NO_BACKUP,
+        ChangeStep::KeepData => remedy::ACCEPT_NO_COPY,
         ChangeStep::Install
         | ChangeStep::AddArtifacts
         | ChangeStep::UpgradeQuorate
@@ -86,9 +86,7 @@ pub(super) fn how_to_accept(step: ChangeStep) -> Option<String> {
         | ChangeStep::RestoreImages
         | ChangeStep::RollBack => return None,
     };
-    Some(format!(
-        "to update without {what}, accept that in the console's review, or add {flag}"
-    ))
+    Some(advice.to_owned())
 }
 
 fn copy_of<'a>(line: &'a VolumeLine, id: &str) -> Option<&'a LocalCopy> {

@@ -38,7 +38,7 @@ impl Application {
     }
 
     /// Whether it is known to answer.
-    async fn try_link(&self) -> bool {
+    pub(super) async fn try_link(&self) -> bool {
         match self.load().ok().and_then(|it| it.cluster.zip(it.installed)) {
             Some((cluster, it)) => Box::pin(self.engine.try_link(&cluster, &it.release.link)).await,
             None => *lock(&self.engine.shared.link_failure) = None,

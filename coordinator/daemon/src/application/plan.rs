@@ -2,8 +2,9 @@
 
 use super::change::{Balancer, Change};
 use super::describe::changes;
-use super::record::{State, draft_key};
-use super::{Application, draft, refused};
+use super::fresh_start;
+use super::record::State;
+use super::{Application, draft, licences, refused, remedy};
 use quorate_installer::deployment::Deployment;
 use quorate_planner::application::{self as planner, Accepted, ChangeStep, Progress, Update};
 use quorate_proto::coordinators::{PACKAGE, is_older};
@@ -38,7 +39,9 @@ impl Application {
         }
         plan.nothing_to_do &= plan.refusals.is_empty();
         if !request.dry_run && !plan.nothing_to_do && plan.refusals.is_empty() {
-            let written = state.remember_installed().put(draft_key(), &state.draft);
+            let written = self.record_draft(&state, state.remember_installed())?;
+            let written = self.record_start(&state, written)?;
+            let written = self.record_secrets(&state, written)?;
             self.save(
                 &state,
                 written.audit(who, "deploy-application", plan.changes.join(" ")),
@@ -149,6 +152,7 @@ impl Application {
         state: &mut State,
         plan: &mut Plan,
     ) -> Result<(), Problem> {
+        let generated = self.generate_passwords(state)?;
         let target = state.drafted()?;
         let release = &target.release;
         let old = state.installed.as_ref();
@@ -162,18 +166,16 @@ impl Application {
             }
             Some(_) | None => None,
         };
-        plan.refusals.extend(lacks.map(|what| {
-            refused(
-                what,
-                "get a licence from the vendor, and give it in the console or with --licence FILE",
-            )
-        }));
+        plan.refusals
+            .extend(lacks.map(|what| refused(what, remedy::LICENCE)));
         for chart in &release.charts {
             plan.refusals
                 .extend(invalid(&target, target.problems(chart)?));
         }
         plan.nothing_to_do = old == Some(&target) && !state.is_half_done;
         plan.changes = changes(old, &target);
+        self.review_answers(request, state, &target, &generated, plan)?;
+        (state.draft.has_failed, state.draft.left_out) = (false, Vec::new());
         if state.cluster_ahead_of_draft().is_some() {
             plan.changes.push("Kubernetes and its add-ons stay as they are, because they are newer than those of this version.".to_owned());
         }
@@ -209,10 +211,13 @@ impl Application {
         if quorate.is_some()
             && let Some(name) = down.iter().find(|name| control_planes.contains(*name))
         {
-            plan.refusals.push(refused(
-                format!("the update upgrades quorate, which would wait for {name}"),
-                format!("bring that machine back, or: quorate node remove {name} --dead"),
-            ));
+            plan.refusals.push(
+                refused(
+                    format!("the update upgrades quorate, which would wait for {name}"),
+                    remedy::RETURN_MACHINE,
+                )
+                .at(name),
+            );
         }
         let charts = self.own_status(state).addons;
         let is_ready = super::status::health(state, &charts) == ApplicationState::Ready;
@@ -247,10 +252,50 @@ impl Application {
         }
         Ok(())
     }
+
+    /// Adds what a person may not expect of the passwords, the licence and a failed draft.
+    fn review_answers(
+        &self,
+        request: &DeployApplicationRequest,
+        state: &State,
+        target: &Deployment,
+        generated: &[String],
+        plan: &mut Plan,
+    ) -> Result<(), Problem> {
+        let remedy = match request.answers {
+            Some(_) => "give it again, or add --continue-draft",
+            None => "give it again",
+        };
+        plan.warnings
+            .extend(fresh_start::left_out(state, &plan.changes, remedy));
+        if !generated.is_empty() {
+            plan.changes.push(format!(
+                "quorate generates {}, which an admin can look up afterward.",
+                generated.join(" and ")
+            ));
+        }
+        if let Some(installed) = &state.installed {
+            let lost = target.passwords_lost_since(installed);
+            plan.refusals.extend(invalid(target, lost));
+        }
+        if fresh_start::has_update(state) {
+            plan.warnings.extend(target.lacking_passwords().iter().map(|(_, path, _)| {
+                format!("{path} is not generated, because the installed version may depend on the chart's default; ask the vendor how to change it")
+            }));
+        }
+        let old = state.installed.as_ref();
+        let in_use = old.and_then(|old| old.licence().ok().flatten());
+        if let Some(new) = target.licence()?.filter(|new| Some(new) != in_use.as_ref()) {
+            let now = self.engine.shared.now().unix();
+            let warnings = licences::warnings(in_use.as_ref(), &new, now);
+            plan.warnings.extend(warnings);
+        }
+        Ok(())
+    }
 }
 
 fn invalid(deployment: &Deployment, settings: Vec<SettingProblem>) -> Vec<Problem> {
-    let next = "correct it in the console, or with --values FILE, in which null removes a setting for good";
+    let next = remedy::CORRECT_SETTING;
     let titles = deployment.chart_titles();
     let problem = |setting: SettingProblem| {
         refused(format!("the setting {} is invalid", setting.path), next)

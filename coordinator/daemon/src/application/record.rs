@@ -1,10 +1,11 @@
 //! The draft and the change in progress, read together with what the cluster runs.
 
 use super::change::{Change, Goal};
-use super::{Application, cluster_file, https, refused};
-use quorate_installer::deployment::{Attachments, Deployment, Settings, Site};
+use super::{Application, cluster_file, https, ingress, refused, remedy};
+use quorate_installer::deployment::{Attachments, Deployment, IngressChoices, Settings, Site};
+use quorate_installer::outbound::Outbound;
 use quorate_planner::application::{self as planner, Applied, ChangeStep};
-use quorate_proto::v1::{ApplicationRelease, PlanRequest, Problem};
+use quorate_proto::v1::{ApplicationRelease, IngressStatus, PlanRequest, Problem};
 use quorate_spec::address::host_port;
 use quorate_spec::file::{ClusterFile, DeadPolicy, Mode};
 use quorate_spec::{export, volumes};
@@ -27,6 +28,16 @@ pub struct Draft {
     pub data_directory: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub https: Option<Site>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ingress: Option<IngressChoices>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub outbound: Option<Outbound>,
+    /// Its answers have failed, and nobody has continued it, so further answers start from what runs.
+    #[serde(skip_serializing_if = "quorate_proto::is_default")]
+    pub has_failed: bool,
+    /// The review's lines for what the failed draft before this one had.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub left_out: Vec<String>,
 }
 
 /// The files of the section `backups`. Their paths hide them from an export, and updates keep them.
@@ -150,7 +161,7 @@ impl State {
         match self.change.progress.step() {
             Some(_) => Err(refused(
                 "the application is being changed",
-                "try again once that has ended, or stop it: quorate application stop",
+                remedy::AWAIT_CHANGE,
             )),
             None => Ok(()),
         }
@@ -171,6 +182,8 @@ impl State {
         drafted.settings.extend(self.draft.settings.clone());
         drafted.licence = self.draft.licence.clone().or(drafted.licence);
         drafted.https = self.draft.https.clone().or(drafted.https);
+        drafted.ingress = self.draft.ingress.clone().unwrap_or(drafted.ingress);
+        drafted.outbound = self.draft.outbound.clone().unwrap_or(drafted.outbound);
         match drafted.release.name.is_empty() {
             true => Err(refused(
                 "this coordinator has no application",
@@ -255,18 +268,7 @@ impl State {
                 ));
             }
         };
-        let mut file = match self.cluster.as_ref().zip(self.applied.as_ref()) {
-            Some((cluster, applied)) => {
-                let current = export::file(&cluster.spec, self.source.as_deref());
-                let mut file =
-                    cluster_file::updated(&current, &applied.release, &deployment.release)?;
-                if cluster.bootstrap_node.is_some() {
-                    file.endpoint = cluster.spec.cluster.endpoint.as_ref().map(host_port);
-                }
-                file
-            }
-            None => cluster_file::of_vendor(&deployment.release)?,
-        };
+        let mut file = self.file_for(&deployment.release)?;
         if let Some(directory) = &self.draft.data_directory {
             cluster_file::set_data_directory(&mut file, directory);
         }
@@ -303,12 +305,49 @@ impl State {
             &mut file,
             &mut attachments,
         );
+        self.write_ingress(&deployment, &mut file)?;
         cluster_file::keep_balancers(&mut file);
         Ok(PlanRequest {
             file: cluster_file::text(&file),
             attachments,
             ..PlanRequest::default()
         })
+    }
+
+    /// The cluster file with the vendor's changes up to this release, and without the application's charts.
+    fn file_for(&self, release: &ApplicationRelease) -> Result<ClusterFile, Problem> {
+        let Some((cluster, applied)) = self.cluster.as_ref().zip(self.applied.as_ref()) else {
+            return cluster_file::of_vendor(release);
+        };
+        let current = export::file(&cluster.spec, self.source.as_deref());
+        let mut file = cluster_file::updated(&current, &applied.release, release)?;
+        if cluster.bootstrap_node.is_some() {
+            file.endpoint = cluster.spec.cluster.endpoint.as_ref().map(host_port);
+        }
+        Ok(file)
+    }
+
+    fn write_ingress(
+        &self,
+        deployment: &Deployment,
+        file: &mut ClusterFile,
+    ) -> Result<(), Problem> {
+        let applied = self.applied.as_ref().map(|it| it.ingress.clone());
+        let vendors = cluster_file::of_vendor(&deployment.release)?.ingress;
+        ingress::write(
+            &applied.unwrap_or_default(),
+            &deployment.ingress,
+            vendors,
+            file,
+        );
+        Ok(())
+    }
+
+    /// Traefik's settings as they will be with this deployment. `None` if it has no Traefik.
+    pub fn ingress(&self, deployment: &Deployment) -> Option<IngressStatus> {
+        let mut file = self.file_for(&deployment.release).ok()?;
+        self.write_ingress(deployment, &mut file).ok()?;
+        ingress::describe(&file)
     }
 
     /// The host name and the certificate of the draft, or else those in use.

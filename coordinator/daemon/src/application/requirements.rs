@@ -1,7 +1,7 @@
 //! Compares a machine with what the vendor requires, and with the disk space that an update needs.
 
-use super::{Application, refused};
-use quorate_proto::kubeadm::documents;
+use super::{Application, refused, remedy};
+use quorate_proto::kubeadm::eviction;
 use quorate_proto::v1::*;
 use quorate_text::units;
 
@@ -33,7 +33,8 @@ impl Application {
         // On a node, the application has its share of the disk already.
         let disk = if let Ok(Some(cluster)) = self.engine.shared.record_of(node) {
             let reserve = host.disk_bytes / 100
-                * (eviction_percent(&cluster.spec.cluster.kubeadm_documents) + MARGIN_PERCENT);
+                * (eviction::disk_percent(&cluster.spec.cluster.kubeadm_documents)
+                    + MARGIN_PERCENT);
             if added > 0 && agent.host().is_some() {
                 added * COPIES + reserve
             } else {
@@ -77,10 +78,7 @@ impl Application {
             let (severity, next) = match (has >= needs - margin, is_ignored) {
                 (true, _) => (Severity::Ok, ""),
                 (false, true) => (Severity::Ignored, ""),
-                (false, false) => (
-                    Severity::Fatal,
-                    "give the machine more, or add --ignore-requirements",
-                ),
+                (false, false) => (Severity::Fatal, remedy::REQUIREMENTS),
             };
             let found = agent
                 .host()
@@ -107,20 +105,4 @@ impl Application {
         };
         all.into_iter().filter_map(line).collect()
     }
-}
-
-/// The share of the disk that has to stay free, or the kubelet evicts pods. A threshold in bytes counts as the default.
-pub fn eviction_percent(config: &[String]) -> u64 {
-    let all = documents::parse(config).unwrap_or_default();
-    let percent = |signal: &str| {
-        let text = all
-            .iter()
-            .rev()
-            .find_map(|(_, document)| document["evictionHard"][signal].as_str())?;
-        text.strip_suffix('%')?.parse::<f64>().ok()
-    };
-    percent("nodefs.available")
-        .unwrap_or(10.0)
-        .max(percent("imagefs.available").unwrap_or(15.0))
-        .min(100.0) as u64
 }

@@ -2,6 +2,7 @@
 
 use super::change::Change;
 use super::failures::{self, is_admin};
+use super::fresh_start;
 use super::record::State;
 use super::{Application, activity, describe, https};
 use quorate_engine::api::entrances;
@@ -11,14 +12,25 @@ use quorate_proto::coordinators::NODE_SUFFIX;
 use quorate_proto::sync::lock;
 use quorate_proto::v1::*;
 use quorate_setup::coordinators::local::PACKAGE_VERSION;
+use quorate_state::disclosure::advise_customer;
 use quorate_state::records::OperationRecord;
 use quorate_state::{ClusterRecord, desired, services};
 
 impl Application {
     pub fn show(&self, who: &str) -> Result<ApplicationStatus, Problem> {
-        let state = self.load()?;
-        let Ok(drafted) = state.drafted() else {
+        let mut state = self.load()?;
+        let Ok(whole_draft) = state.drafted() else {
             return Ok(ApplicationStatus::default());
+        };
+        let has_draft = state.installed.as_ref() != Some(&whole_draft);
+        let draft_failed = has_draft && state.draft.has_failed;
+        let failure = failures::of_last_change(&state, who);
+        // The forms show what further answers start from.
+        fresh_start::leave_out_failed_draft(&mut state)?;
+        let drafted = state.drafted()?;
+        let forms = match is_admin(who) {
+            true => self.forms(&drafted)?,
+            false => Vec::new(),
         };
         let release = &drafted.release;
         let change = &state.change;
@@ -41,14 +53,25 @@ impl Application {
         let own = self.own_status(&state);
         let health = health(&state, &own.addons);
         let (control_planes, free) = self.machines(&state);
-        let link_problem = self.link_problem().filter(|_| installed.is_some());
+        let mut link_problem = self.link_problem().filter(|_| installed.is_some());
+        link_problem.iter_mut().for_each(advise_customer);
         let has_problem = link_problem.is_some() || !own.volume_problems.is_empty();
         let health = match health == ApplicationState::Ready && has_problem {
             true => ApplicationState::Degraded,
             false => health,
         };
         let record = state.cluster.as_deref();
+        let mut comeback = self.comeback(&state)?;
+        // An application that was late may have become ready since.
+        comeback.take_if(|it| {
+            health == ApplicationState::Ready
+                && it
+                    .failure
+                    .as_ref()
+                    .is_some_and(|it| it.code != Code::OperationFailed)
+        });
         let summary = match (change.progress.state(), installed) {
+            _ if comeback.as_ref().is_some_and(|it| it.busy) => ApplicationState::Restoring,
             (ChangeState::Advancing(ChangeStep::Install), _) => ApplicationState::Installing,
             (ChangeState::RollingBack(_), _) => ApplicationState::RollingBack,
             (ChangeState::Advancing(_) | ChangeState::Stopping(_), None) => {
@@ -66,6 +89,8 @@ impl Application {
         chart_names.retain(|release, title| release != title);
         let highly_available =
             installed.is_some_and(|old| old.is_highly_available) && control_planes.len() > 2;
+        let ingress = state.ingress(&drafted);
+        let redirects_new_name = ingress.as_ref().is_none_or(|it| it.redirects_new_name);
         Ok(ApplicationStatus {
             kept_data: self.kept_data(&state)?,
             fragile: match highly_available {
@@ -88,10 +113,24 @@ impl Application {
                 .unwrap_or_default(),
             link_problem,
             volume_problems: own.volume_problems,
+            shared_claims: own.shared_claims,
+            comeback,
             https: record.and_then(entrances::https),
-            drafted_https: (state.draft.https.as_ref())
-                .map(|site| https::describe(site, record.and_then(entrances::https).as_ref())),
+            drafted_https: (state.draft.https.as_ref()).map(|site| {
+                https::describe(
+                    site,
+                    record.and_then(entrances::https).as_ref(),
+                    redirects_new_name,
+                )
+            }),
             has_traefik: https::has_traefik(release),
+            ingress,
+            outbound: (installed.filter(|_| is_admin(who))).map(|old| old.outbound.describe()),
+            drafted_outbound: (state.draft.outbound.as_ref())
+                .filter(|_| is_admin(who))
+                .map(|outbound| outbound.describe()),
+            takes_cas: drafted.takes_cas(),
+            takes_proxy: drafted.takes_proxy(),
             takes_hostname: https::takes_hostname(release),
             published_ports: record
                 .map(|it| entrances::published_ports(it, &desired::desired_state(it)))
@@ -106,19 +145,27 @@ impl Application {
             vendor_key: release.vendor_key.clone(),
             needs_licence: release.needs_licence,
             licence: self.licence(&drafted).unwrap_or_default(),
-            has_draft: installed != Some(&drafted),
-            forms: match is_admin(who) {
-                true => self.forms(&drafted)?,
-                false => Vec::new(),
-            },
+            has_draft,
+            history: self.history(who, &drafted, &forms)?,
+            draft_failed,
+            forms,
             steps: self.steps(change)?,
             busy: change.progress.step().is_some(),
             stopping: matches!(change.progress.state(), ChangeState::Stopping(_)),
-            failure: failures::of_last_change(&state, who),
+            failure,
             workloads: own.addons,
+            crashes: Vec::new(),
+            commands: super::commands::offered(&state, who),
             highly_available,
             machines: [control_planes, free].concat(),
         })
+    }
+
+    /// The forms of the deployment that is applied. Those of the status have the draft's settings.
+    pub fn applied_forms(&self) -> Result<Vec<ApplicationForm>, Problem> {
+        let applied = self.load()?.applied.unwrap_or_default();
+        let charts = applied.release.charts.iter();
+        charts.map(|chart| Ok(applied.form(chart)?.1)).collect()
     }
 
     fn steps(&self, change: &Change) -> Result<Vec<ApplicationStep>, Problem> {
@@ -151,6 +198,15 @@ impl Application {
         state: StepState,
         operation: Option<&str>,
     ) -> Result<ApplicationStep, Problem> {
+        self.step_of(step.description(), state, operation)
+    }
+
+    pub(super) fn step_of(
+        &self,
+        description: &str,
+        state: StepState,
+        operation: Option<&str>,
+    ) -> Result<ApplicationStep, Problem> {
         let record = self.operation(operation)?;
         let info = record.map(|record| record.info()).unwrap_or_default();
         let events = &self.engine.shared.operation_events;
@@ -158,7 +214,7 @@ impl Application {
         Ok(ApplicationStep {
             activities: activity::lines(&events.nodes(operation)),
             warnings: events.warnings(operation),
-            description: step.description().to_owned(),
+            description: description.to_owned(),
             state: state.to_string(),
             operation: operation.to_owned(),
             started_unix_ms: info.started_unix_ms,

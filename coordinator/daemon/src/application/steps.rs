@@ -2,10 +2,11 @@
 
 use super::change::{Change, Goal};
 use super::errand::Errand;
+use super::fresh_start;
 use super::keep_data::how_to_accept;
 use super::record::{State, change_key, draft_key, ready_key};
 use super::start::{Begun, artifacts_of};
-use super::{Application, refused};
+use super::{Application, refused, remedy};
 use quorate_planner::application::{
     self as planner, Applied, Attempt, Cause, ChangeDecision, ChangeFacts, ChangeStep, Failure,
     Outcome, Recovery, Refusal,
@@ -40,7 +41,7 @@ impl Current {
             .and_then(Errand::into_failure)
             .or_else(|| operation?.problem.clone())
             .or(refusal.map(|(_, problem)| problem))
-            .unwrap_or_else(|| refused("another operation has not ended", "quorate operation list"))
+            .unwrap_or_else(|| refused("another operation has not ended", remedy::OTHER_OPERATION))
     }
 
     fn refuse(&mut self, problem: Problem, now: Time) {
@@ -52,7 +53,12 @@ impl Current {
 impl Application {
     /// Runs while this coordinator leads.
     pub async fn run(self: Arc<Self>) {
-        tokio::join!(self.follow_changes(), self.follow_link());
+        tokio::join!(
+            self.follow_changes(),
+            self.follow_link(),
+            self.follow_licence(),
+            self.follow_comebacks()
+        );
     }
 
     async fn follow_changes(&self) {
@@ -119,7 +125,7 @@ impl Application {
                 let mut state = self.load()?;
                 state.change.waived.push((step, warning));
                 state.change.progress.succeed();
-                self.save_ended_step(&state).await
+                self.save_ended_step(state).await
             }
             ChangeDecision::End(Outcome::Succeeded) => {
                 let is_last = change.progress.remaining.len() == 1;
@@ -129,13 +135,13 @@ impl Application {
                 *current = Current::default();
                 let mut state = self.load()?;
                 state.change.progress.succeed();
-                self.save_ended_step(&state).await
+                self.save_ended_step(state).await
             }
             ChangeDecision::End(Outcome::Failed) => {
                 let problem = current.end(operation.as_ref());
                 let mut state = self.load()?;
                 self.fail(&mut state, operation.as_ref(), problem);
-                self.save_ended_step(&state).await
+                self.save_ended_step(state).await
             }
         }
     }
@@ -192,6 +198,14 @@ impl Application {
 
     async fn begin(&self, step: ChangeStep, current: &mut Current) -> Result<(), Problem> {
         let mut before = self.load()?;
+        // The release of quorate that has begun the update may have generated no passwords.
+        if step == ChangeStep::UpdateApplication
+            && before.change.goal == Goal::DeployDraft
+            && !self.generate_passwords(&mut before)?.is_empty()
+        {
+            let written = self.record_draft(&before, Transaction::new())?;
+            return self.save(&before, written).await;
+        }
         if step == ChangeStep::KeepData {
             before.change.copy_id = self.engine.shared.new_id().to_string();
         }
@@ -215,7 +229,7 @@ impl Application {
                 }
                 *current = Current::default();
                 state.change.progress.succeed();
-                return self.save_ended_step(&state).await;
+                return self.save_ended_step(state).await;
             }
             Begun::Operation(id) => state.change.progress.operation = Some(id),
         }
@@ -253,8 +267,8 @@ impl Application {
     fn for_customer(&self, step: ChangeStep, operation: &str, problem: Problem) -> Problem {
         let of_charts = history::last_problem(&self.store, operation, StepKind::ApplyManifests);
         match of_charts.filter(|_| problem.code == Code::OperationFailed) {
-            Some(own) if own.code == Code::JobRunning => own.next("try again once it has ended; if it hangs, ask the vendor, and interrupt it: quorate application interrupt"),
-            Some(own) => own.next("if a setting is the cause, correct it and try again; otherwise send the vendor a support bundle: quorate support-bundle"),
+            Some(own) if own.code == Code::JobRunning => own.next(remedy::AWAIT_MIGRATION),
+            Some(own) => own.next(remedy::SETTING_OR_VENDOR),
             None => Problem {
                 what: format!(
                     "the step \"{}\" has failed: {}",
@@ -307,8 +321,9 @@ impl Application {
         });
         if recovery == Recovery::AwaitMachines {
             problem.next = format!(
-                "the change stays, because the loss of {} may be the cause: repair that and try again, or go back: quorate application apply --discard",
-                down.join(", ")
+                "the change stays, because the loss of {} may be the cause\n{}",
+                down.join(", "),
+                remedy::REPAIR_OR_DISCARD
             );
         }
         // The person must learn what keeps the last version from returning.
@@ -319,12 +334,16 @@ impl Application {
 
     /// Saves the state after a step has ended. After the last step, it also records what is installed, and removes the artifacts
     /// that no version needs.
-    async fn save_ended_step(&self, state: &State) -> Result<(), Problem> {
-        let change = &state.change;
-        if change.progress.step().is_some() {
-            return self.save(state, Transaction::new()).await;
+    async fn save_ended_step(&self, mut state: State) -> Result<(), Problem> {
+        if state.change.progress.step().is_some() {
+            return self.save(&state, Transaction::new()).await;
         }
-        let mut written = state.remember_installed();
+        let mut written = self.record_end(&state, state.remember_installed())?;
+        if fresh_start::have_answers_failed(&state) {
+            state.draft.has_failed = true;
+            written = written.put(draft_key(), &state.draft);
+        }
+        let change = &state.change;
         if state.applied_version() == Applied::NewReady && change.goal == Goal::DeployDraft {
             written = written.delete(draft_key());
         }
@@ -340,7 +359,7 @@ impl Application {
                 tracing::warn!(%problem, "cannot remove the artifacts of earlier versions");
             }
         }
-        self.save(state, written).await
+        self.save(&state, written).await
     }
 }
 

@@ -1,6 +1,6 @@
 //! What a person can do about a change that runs.
 
-use super::{Application, refused};
+use super::{Application, refused, remedy};
 use quorate_planner::application::State;
 use quorate_proto::v1::{
     InterruptJobs, InterruptMigrationsRequest, InterruptMigrationsResponse, Problem,
@@ -27,7 +27,7 @@ impl Application {
             State::Idle | State::Succeeded | State::Failed => {
                 return Err(refused(
                     "the application is not being changed",
-                    "quorate application status",
+                    remedy::STATUS,
                 ));
             }
         }

@@ -1,6 +1,9 @@
 //! The customer's flows, with the real engine on the model.
 
 mod data;
+mod history;
+mod outbound;
+mod passwords;
 mod room;
 mod secrets;
 mod site;
@@ -33,7 +36,9 @@ async fn an_installation_needs_its_licence_settings_and_checks_and_shows_no_secr
     let foreign = testing::licence(2, "c", 0);
     assert!(site.configure(json!({}), foreign).await.is_err());
     let values = json!({"pin": SECRET, "size": "big", "global": {"licence": {"seats": 9}}});
-    assert_eq!(site.license(values, 0).await[0].path, "size");
+    let problems = site.license(values, 0).await;
+    let paths = Vec::from_iter(problems.iter().map(|problem| &*problem.path));
+    assert_eq!(paths, ["size", "global.licence"]);
     edit_node(&site.world, "n1", |node| node.unfit = true);
     assert_contains(&site.refusals(Default::default()).await, "n1");
     edit_node(&site.world, "n1", |node| node.unfit = false);
@@ -92,6 +97,25 @@ async fn a_forgotten_cluster_takes_the_settings_and_the_licence_with_it() {
         refusals.contains("needs a licence") && refusals.contains("pin"),
         "{refusals}"
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_expiring_licence_is_a_warning_until_it_is_replaced() {
+    let site = Site::installed(EXPIRY).await;
+    let cluster = site.app.show(WHO).unwrap().name;
+    let assessed = async || {
+        sleep_secs(2).await;
+        let (status, _) = site.app.engine.assess(&cluster).unwrap();
+        let warns = status
+            .warnings
+            .iter()
+            .any(|it| it.code == Code::LicenceExpiring);
+        (warns, status.health)
+    };
+    assert_eq!(assessed().await, (true, "healthy".to_owned()));
+    site.license(json!({}), 0).await;
+    site.deploy(Default::default()).await;
+    assert_eq!(assessed().await, (false, "healthy".to_owned()));
 }
 
 #[tokio::test(start_paused = true)]
@@ -315,8 +339,11 @@ async fn a_first_file_can_be_discarded_and_reaches_no_other_cluster() {
 #[test]
 fn the_disk_reserve_follows_the_kubelets_thresholds() {
     let config = "apiVersion: kubelet.config.k8s.io/v1beta1\nkind: KubeletConfiguration\nevictionHard: {nodefs.available: 2%, imagefs.available: 1%}";
-    assert_eq!(requirements::eviction_percent(&[]), 15);
-    assert_eq!(requirements::eviction_percent(&[config.to_owned()]), 2);
+    assert_eq!(quorate_proto::kubeadm::eviction::disk_percent(&[]), 15);
+    assert_eq!(
+        quorate_proto::kubeadm::eviction::disk_percent(&[config.to_owned()]),
+        2
+    );
 }
 
 #[tokio::test(start_paused = true)]

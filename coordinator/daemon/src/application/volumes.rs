@@ -6,6 +6,7 @@ use quorate_engine::observe::claims::namespace;
 use quorate_engine::observe::storage::weakness;
 use quorate_proto::v1::{ClusterStatus, Problem, VolumeLine, VolumeState};
 use quorate_proto::volumes::is_fatal;
+use quorate_state::disclosure::advise_customer;
 use quorate_text::names::named;
 
 impl Application {
@@ -36,7 +37,10 @@ impl Application {
         let is_chart = |name: &str| state.applied.iter().any(|it| it.chart(name).is_some());
         let is_own = |claim: &str| namespaces.iter().any(|own| own == namespace(claim));
         status.addons.retain(|addon| is_chart(&addon.name));
+        let problems = status.addons.iter_mut().flat_map(|it| &mut it.problem);
+        problems.for_each(advise_customer);
         (status.volume_problems).retain(|it| is_fatal(it) && is_own(&it.r#where));
+        status.shared_claims.retain(|it| is_own(&it.claim));
         let fragile = status.fragile_workloads.into_iter();
         status.fragile_workloads = fragile.filter_map(|it| within(it, &namespaces)).collect();
         status

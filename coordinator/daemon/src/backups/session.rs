@@ -363,7 +363,8 @@ fn cut_off() -> Problem {
         Code::MissingTransfer,
         "the node's connection has ended before its backup",
     )
-    .next("try again")
+    .because("its agent was killed, or the machine or its network has failed")
+    .next("try again once `quorate node list` shows it as connected")
 }
 
 fn consistency(reported: v1::Consistency) -> Consistency {

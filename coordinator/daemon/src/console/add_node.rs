@@ -1,11 +1,14 @@
 //! Adds nodes: asks for their role, shows the line to paste, and follows the machines that use it.
 
-use super::page::{Page, Shown};
+use super::page::{Page, PageError, Shown};
 use super::session::{Session, answer};
 use super::view::*;
 use askama::Template;
 use axum::extract::{Form, Path};
+use axum::http::StatusCode;
+use quorate_access::auth::MAX_COUNT;
 use quorate_proto::v1::*;
+use quorate_spec::is_label_value;
 use serde::Deserialize;
 use std::collections::BTreeSet;
 
@@ -13,6 +16,7 @@ use std::collections::BTreeSet;
 #[template(path = "add_node.html")]
 struct Choose {
     cluster: ClusterStatus,
+    choice: Choice,
     session: Session,
 }
 
@@ -65,6 +69,13 @@ impl Choose {
         all.into_iter().filter(|it| it.0).map(|it| it.1).collect()
     }
 
+    /// The first role stands in for one that the cluster does not have.
+    fn is_chosen(&self, value: &str) -> bool {
+        let roles = self.roles();
+        let chosen = roles.iter().find(|role| role.0 == self.choice.roles);
+        chosen.or(roles.first()).is_some_and(|role| role.0 == value)
+    }
+
     fn zones(&self) -> BTreeSet<&String> {
         self.cluster
             .nodes
@@ -76,18 +87,40 @@ impl Choose {
 }
 
 pub async fn form(session: Session, Path(name): Path<String>) -> Shown {
+    let choice = Choice {
+        count: "1".to_owned(),
+        ..Choice::default()
+    };
+    show(session, &name, choice).await
+}
+
+async fn show(session: Session, cluster: &str, choice: Choice) -> Shown {
     let page = Choose {
-        cluster: session.cluster(&name).await?.0,
+        cluster: session.cluster(cluster).await?.0,
+        choice,
         session,
     };
     Page::new("Add node", &page)
 }
 
-#[derive(Deserialize)]
+/// The fields are text, so that the form can show again whatever was entered.
+#[derive(Default, Deserialize)]
+#[serde(default)]
 pub struct Choice {
     roles: String,
     zone: String,
-    count: u32,
+    count: String,
+}
+
+impl Choice {
+    fn is_zone_valid(&self) -> bool {
+        is_label_value(self.zone.trim())
+    }
+
+    fn valid_count(&self) -> Option<u32> {
+        let count = self.count.trim().parse().ok();
+        count.filter(|count| (1..=MAX_COUNT).contains(count))
+    }
 }
 
 #[derive(Template)]
@@ -102,26 +135,30 @@ pub async fn create(
     session: Session,
     Path(cluster): Path<String>,
     Form(choice): Form<Choice>,
-) -> Shown {
-    let (Choice { roles, count, .. }, zone) = (&choice, choice.zone.trim());
+) -> Result<(StatusCode, Page), PageError> {
+    let Some(count) = choice.valid_count().filter(|_| choice.is_zone_valid()) else {
+        let form = show(session, &cluster, choice).await?;
+        return Ok((StatusCode::BAD_REQUEST, form));
+    };
+    let (roles, zone) = (&choice.roles, choice.zone.trim());
     let request = CreateTokenRequest {
         cluster: cluster.clone(),
         roles: roles.split(',').map(str::to_owned).collect(),
         zone: zone.to_owned(),
-        count: *count,
+        count,
         ..CreateTokenRequest::default()
     };
     let token = answer(session.api().create_token(request)).await?;
     // The coordinator has accepted each of these values, so none needs quoting.
     let mut command = format!("quorate token create --cluster {cluster} --role {roles}");
     command.extend((!zone.is_empty()).then(|| format!(" --zone {zone}")));
-    command.extend((*count > 1).then(|| format!(" --count {count}")));
+    command.extend((count > 1).then(|| format!(" --count {count}")));
     let page = Line {
         cluster,
         token,
         command,
     };
-    Page::new("Add node", &page)
+    Ok((StatusCode::OK, Page::new("Add node", &page)?))
 }
 
 #[derive(Template)]

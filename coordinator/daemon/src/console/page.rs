@@ -4,11 +4,15 @@ use super::view::*;
 use crate::server::{problem, to_status};
 use askama::Template;
 use axum::Extension;
+use axum::body::to_bytes;
 use axum::http::{StatusCode, header};
 use axum::response::{Html, IntoResponse, Response};
 use quorate_pki::Identity;
 use quorate_proto::v1::{ApplicationStatus, Code, Problem};
 use tonic::Status;
+
+/// A rejection names one field, and may quote its value.
+const MAX_REJECTION_BYTES: usize = 1024;
 
 pub type Shown = Result<Page, PageError>;
 
@@ -56,7 +60,7 @@ impl From<Status> for PageError {
         let mut problem = problem(&status);
         if problem.code == Code::DeniedRole {
             problem = Problem::new(Code::DeniedRole, "your role does not allow this")
-                .next("ask an operator or an admin");
+                .next("ask an admin to do it, or to give you another role");
         }
         PageError(problem)
     }
@@ -99,6 +103,23 @@ impl IntoResponse for PageError {
     }
 }
 
+/// Turns the plain text with which axum rejects a form or an address into a page.
+pub async fn explain_rejection(response: Response) -> Response {
+    const REJECTIONS: [StatusCode; 3] = [
+        StatusCode::BAD_REQUEST,
+        StatusCode::UNSUPPORTED_MEDIA_TYPE,
+        StatusCode::UNPROCESSABLE_ENTITY,
+    ];
+    if !REJECTIONS.contains(&response.status()) || response.extensions().get::<Page>().is_some() {
+        return response;
+    }
+    let said = to_bytes(response.into_body(), MAX_REJECTION_BYTES).await;
+    let problem = Problem::new(Code::InvalidForm, "a field is missing or has a wrong value")
+        .because(String::from_utf8_lossy(&said.unwrap_or_default()))
+        .next("correct it and try again; nothing was changed");
+    PageError(problem).into_response()
+}
+
 pub async fn not_found() -> PageError {
     Problem::new(Code::MissingPage, "there is no such page").into()
 }
@@ -108,6 +129,7 @@ pub struct User {
     pub csrf: String,
     pub path: String,
     pub audits: bool,
+    pub notifies: bool,
     pub application: Option<ApplicationStatus>,
 }
 
@@ -119,6 +141,7 @@ impl User {
             ("/clusters", "Clusters", true),
             ("/nodes", "Nodes", true),
             ("/operations", "Operations", true),
+            ("/notifications", "Notifications", self.notifies),
             ("/audit", "Audit", self.audits),
         ];
         let page = if self.path == "/" {

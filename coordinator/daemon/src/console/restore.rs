@@ -22,8 +22,8 @@ use quorate_engine::api::backups::Known;
 use quorate_planner::history::choice::Stored;
 use quorate_planner::history::{Identity, Point};
 use quorate_proto::v1::{
-    ApplicationStatus, Code, ListVolumesRequest, OperationInfo, PlanSwitchResponse, Problem,
-    ShowOperationRequest, VolumeLine,
+    ApplicationStatus, Code, Comeback, ListVolumesRequest, OperationInfo, PlanSwitchResponse,
+    Problem, ShowOperationRequest, VolumeLine,
 };
 use quorate_setup::backup::blocking;
 use quorate_setup::backup::import::Gaps;
@@ -280,11 +280,18 @@ struct Progress {
     job: Job,
     /// The operation that restarts the pods, once it has begun.
     operation: Option<OperationInfo>,
+    /// How far the application is with starting after that operation.
+    comeback: Option<Comeback>,
     back: String,
 }
 
 impl Progress {
     fn state(&self) -> State {
+        match &self.comeback {
+            Some(comeback) if comeback.busy => return "running".badge(),
+            Some(comeback) if comeback.failure.is_some() => return "failed".badge(),
+            Some(_) | None => {}
+        }
         match (&self.operation, &self.job.stage) {
             (Some(operation), _) => operation.state.badge(),
             (None, Stage::Running(_)) => "running".badge(),
@@ -335,7 +342,10 @@ pub async fn progress(
         operation = shown.operation;
     }
     let app = application(&session, &cluster).await;
+    let comeback = app.as_ref().and_then(|app| app.comeback.clone());
+    let is_own = |it: &Comeback| operation.as_ref().is_some_and(|own| own.id == it.operation);
     let page = Progress {
+        comeback: comeback.filter(is_own),
         back: list_address(&cluster, app.as_ref()),
         cluster,
         job,
@@ -382,6 +392,7 @@ mod tests {
             cluster: "a".into(),
             job,
             operation: None,
+            comeback: None,
             back: "/".into(),
         };
         let html = page.render().unwrap();

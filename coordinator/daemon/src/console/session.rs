@@ -1,11 +1,13 @@
 //! Signs browsers in and out, and guards the routes against requests without a session and requests from other sites.
 
+use super::advice::Site;
 use super::credential::{self, Credential};
 use super::page::{self, Page, PageError, Shown, User};
 use super::restore_jobs::Jobs;
 use crate::coordinators::Coordinators;
-use crate::server::authorize::{Authorized, may_call};
+use crate::server::authorize::may_call;
 use crate::server::console_access::ConsoleAccess;
+use crate::server::gate::Authorized;
 use crate::server::{MAX_AGE, MAX_ANSWER_BYTES, Peer};
 use askama::Template;
 use axum::Extension;
@@ -22,6 +24,7 @@ use quorate_proto::v1::{
     ApplicationStatus, ClusterStatus, Code, CoordinatorInfo, ListCoordinatorsRequest, Problem,
     ShowApplicationRequest, StatusRequest, StatusResponse,
 };
+use quorate_store::{Key, Store};
 use serde::Deserialize;
 use sha2::{Digest, Sha256};
 use std::net::SocketAddr;
@@ -52,6 +55,7 @@ pub struct Gate {
     /// A restore reads the location's credentials and its restore points from it, because the API does not give them out.
     pub engine: Arc<Engine>,
     pub restores: Arc<Jobs>,
+    pub store: Arc<Store>,
     pub shutdown: CancellationToken,
 }
 
@@ -166,12 +170,17 @@ pub async fn require(
         identity: session.identity.clone(),
         csrf: session.csrf.clone(),
         path: request.uri().path().to_owned(),
+        notifies: session.may("ShowNotifications"),
         audits: session.may("ListAudit"),
     };
+    let application = gate.store.read(&Key::application_cluster()).ok().flatten();
+    let nodes = gate.engine.node_placements();
+    let site = Site::new(request.uri(), session.identity.role, application, nodes);
     let respond = async {
         let mut request = check_csrf(request, &session.csrf).await?;
         request.extensions_mut().insert(session);
-        Ok::<_, PageError>(next.run(request).await)
+        let response = site.enter(next.run(request)).await;
+        Ok::<_, PageError>(page::explain_rejection(response).await)
     };
     let late = |_| Err(Problem::new(Code::TimeoutCoordinator, "the request took too long").into());
     let limit = if user.path == UPLOAD {

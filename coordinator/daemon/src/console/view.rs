@@ -1,13 +1,16 @@
 //! How templates show states, problems, times and sizes.
 
+use super::advice::Advice;
+pub use super::advice::is_for_customer;
 use askama::Template;
 use askama::filters::HtmlSafe;
 use quorate_planner::model::Phase;
 use quorate_proto::v1::{
-    ApplicationStatus, ApplicationStep, Availability, ClusterNodeStatus, ClusterStatus,
-    Distribution, Finding, OperationInfo, Problem, Severity,
+    ApplicationChange, ApplicationStatus, ApplicationStep, Availability, ClusterNodeStatus,
+    ClusterStatus, Distribution, Finding, OperationInfo, Problem, Severity,
 };
 use quorate_system::clock;
+use quorate_text::causes::Cause;
 use quorate_text::{Tone, readiness, units};
 
 const DAY_MS: i64 = 24 * 3600 * 1000;
@@ -37,6 +40,7 @@ impl State {
 pub struct Note {
     place: String,
     problem: Problem,
+    advice: Option<Advice>,
     tone: &'static str,
 }
 
@@ -62,7 +66,7 @@ impl HasState for str {
     fn badge(&self) -> State {
         let tone = match (self, Tone::of_state(self)) {
             ("running" | "forming" | "starting" | "stopping", _) => "busy",
-            ("installing" | "updating" | "rolling back", _) => "busy",
+            ("installing" | "updating" | "rolling back" | "restoring", _) => "busy",
             ("refused" | "interrupted", _) | (_, Tone::Bad) => "bad",
             (_, Tone::Good) => "good",
             (_, Tone::Warn) => "warn",
@@ -86,6 +90,7 @@ impl HasState for ClusterNodeStatus {
             (false, _) => State::new("bad", "not connected"),
             (true, Ok(Phase::Ready)) if self.ready_unknown => State::new("warn", "unknown"),
             (true, Ok(Phase::Ready)) if !self.ready => State::new("bad", "not ready"),
+            (true, Ok(Phase::Ready)) if self.failing => State::new("bad", "failing"),
             (true, Ok(Phase::Ready)) if self.cordoned => State::new("warn", "cordoned"),
             (true, _) => phase_badge(&self.phase),
         }
@@ -104,6 +109,17 @@ impl HasState for Finding {
     }
 }
 
+impl HasState for ApplicationChange {
+    fn badge(&self) -> State {
+        match self.outcome.parse() {
+            Ok(quorate_proto::v1::ApplicationChangeOutcome::RolledBack) => {
+                State::new("bad", "rolled back")
+            }
+            Ok(_) | Err(_) => self.outcome.badge(),
+        }
+    }
+}
+
 pub trait AsNote {
     fn note(&self, tone: &'static str) -> Note;
 }
@@ -113,7 +129,17 @@ impl AsNote for Problem {
         Note {
             place: self.r#where.clone(),
             problem: self.clone(),
+            advice: Advice::of(self, None),
             tone,
+        }
+    }
+}
+
+impl AsNote for Cause {
+    fn note(&self, tone: &'static str) -> Note {
+        Note {
+            advice: Advice::of(&self.problem, self.repairable.as_deref()),
+            ..self.problem.note(tone)
         }
     }
 }
@@ -170,6 +196,16 @@ pub trait OperationView {
 impl OperationView for ApplicationStep {
     fn took(&self) -> String {
         took(self.started_unix_ms, self.finished_unix_ms)
+    }
+}
+
+pub trait Titled {
+    fn title(&self) -> String;
+}
+
+impl Titled for OperationInfo {
+    fn title(&self) -> String {
+        quorate_text::actions::title(&self.kind)
     }
 }
 
@@ -247,6 +283,8 @@ pub trait ApplicationView {
     fn web_link(&self) -> Option<&str>;
     fn is_installed(&self) -> bool;
     fn takes_licence(&self) -> bool;
+    fn has_passwords(&self) -> bool;
+    fn details_of(&self, change: &ApplicationChange) -> Vec<String>;
     fn chart_title<'a>(&'a self, release: &'a str) -> &'a str;
 }
 
@@ -270,6 +308,14 @@ impl ApplicationView for ApplicationStatus {
         self.chart_names
             .get(release)
             .map_or(release, String::as_str)
+    }
+
+    fn has_passwords(&self) -> bool {
+        self.forms.iter().any(|form| !form.generated.is_empty())
+    }
+
+    fn details_of(&self, change: &ApplicationChange) -> Vec<String> {
+        quorate_text::history::details(change, &self.chart_names)
     }
 
     fn takes_licence(&self) -> bool {

@@ -1,18 +1,6 @@
-//! The table of which roles may call which methods. It is checked before any service sees a request, and unlisted methods are denied.
+//! The table of which roles may call which methods. `gate` applies it, and denies unlisted methods.
 
-use super::connection::{Caller, Peer};
-use super::status::{to_status, unknown_method};
-use quorate_access::auth::Auth;
-use quorate_access::epoch::Epoch;
 use quorate_pki::Role;
-use quorate_proto::frozen;
-use quorate_proto::v1::{Code, Problem};
-use quorate_system::instruments;
-use std::pin::Pin;
-use std::sync::Arc;
-use std::task::{Context, Poll};
-use tonic::body::Body;
-use tower::Service;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Allowed {
@@ -36,10 +24,10 @@ const ALLOWED_WHEN_SUPERSEDED: [&str; 4] = [
 ];
 
 /// The only method that an expired certificate may call.
-const RENEW: &str = "/quorate.v1.Agent/Renew";
-const OPERATOR: &str = "/quorate.v1.Operator/";
+pub(super) const RENEW: &str = "/quorate.v1.Agent/Renew";
+pub(super) const OPERATOR: &str = "/quorate.v1.Operator/";
 
-pub const METHODS: [(&str, Allowed); 87] = [
+pub const METHODS: &[(&str, Allowed)] = &[
     ("/quorate.v1.Enrollment/Enroll", Allowed::Anybody),
     ("/quorate.v1.Agent/Session", Allowed::Agents),
     ("/quorate.v1.Agent/FetchArtifact", Allowed::Agents),
@@ -109,6 +97,10 @@ pub const METHODS: [(&str, Allowed); 87] = [
     ("/quorate.v1.Operator/CreateUser", Allowed::Admins),
     ("/quorate.v1.Operator/RevokeUser", Allowed::Admins),
     ("/quorate.v1.Operator/ListAudit", Allowed::Admins),
+    // The coordinator connects to the servers that these name.
+    ("/quorate.v1.Operator/ShowNotifications", Allowed::Admins),
+    ("/quorate.v1.Operator/SetNotifications", Allowed::Admins),
+    ("/quorate.v1.Operator/TestNotifications", Allowed::Admins),
     // An adoption gives quorate's operators the cluster's CA, and its plan shows the cluster's whole configuration.
     ("/quorate.v1.Operator/PlanAdoption", Allowed::Admins),
     ("/quorate.v1.Operator/Adopt", Allowed::Admins),
@@ -119,6 +111,7 @@ pub const METHODS: [(&str, Allowed); 87] = [
     ("/quorate.v1.Operator/RecreateClaim", Allowed::Admins),
     ("/quorate.v1.Operator/ImportVolume", Allowed::Admins),
     ("/quorate.v1.Operator/SwitchVolumes", Allowed::Admins),
+    ("/quorate.v1.Operator/GrowVolume", Allowed::Admins),
     ("/quorate.v1.Operator/PruneVolumes", Allowed::Admins),
     // A backup contains the CA's private key.
     ("/quorate.v1.Operator/Backup", Allowed::Admins),
@@ -126,14 +119,24 @@ pub const METHODS: [(&str, Allowed); 87] = [
     ("/quorate.v1.Operator/ChangeCoordinators", Allowed::Admins),
     ("/quorate.v1.Operator/UpgradeQuorate", Allowed::Admins),
     ("/quorate.v1.Operator/RotateCa", Allowed::Admins),
+    ("/quorate.v1.Operator/PlanUninstall", Allowed::Admins),
+    ("/quorate.v1.Operator/BeginUninstall", Allowed::Admins),
+    ("/quorate.v1.Operator/UninstallMachine", Allowed::Admins),
     // A rotation locks out every holder of the old keys, and its plan names Secrets and pods.
     ("/quorate.v1.Operator/PlanKeyRotation", Allowed::Admins),
     ("/quorate.v1.Operator/RotateClusterKeys", Allowed::Admins),
     ("/quorate.v1.Operator/ShowApplication", Allowed::Readers),
+    ("/quorate.v1.Operator/ListWorkloads", Allowed::Readers),
+    // An application may log anything that it was given.
+    ("/quorate.v1.Operator/ReadApplicationLogs", Allowed::Admins),
     // An installer upgrades the coordinators, and high availability adds standbys.
     ("/quorate.v1.Operator/StageApplication", Allowed::Admins),
     ("/quorate.v1.Operator/ConfigureApplication", Allowed::Admins),
     ("/quorate.v1.Operator/DeployApplication", Allowed::Admins),
+    (
+        "/quorate.v1.Operator/ShowApplicationPasswords",
+        Allowed::Admins,
+    ),
     (
         "/quorate.v1.Operator/StopApplicationChange",
         Allowed::Admins,
@@ -141,6 +144,11 @@ pub const METHODS: [(&str, Allowed); 87] = [
     ("/quorate.v1.Operator/InterruptMigrations", Allowed::Admins),
     (
         "/quorate.v1.Operator/SetApplicationBackups",
+        Allowed::Admins,
+    ),
+    // A command can do whatever the application can.
+    (
+        "/quorate.v1.Operator/RunApplicationCommand",
         Allowed::Admins,
     ),
     // Recovery discards data that other members may hold.
@@ -159,6 +167,12 @@ impl Allowed {
             Allowed::Admins => role == Some(Role::Admin),
         }
     }
+
+    /// The names of the roles that it admits, such as "admin or operator".
+    pub fn role_names(self) -> String {
+        let admitted = Role::ALL.into_iter().filter(|it| self.admits(Some(*it)));
+        Vec::from_iter(admitted.map(Role::as_str)).join(" or ")
+    }
 }
 
 /// Whether a superseded coordinator rejects the method.
@@ -176,125 +190,6 @@ pub fn rule(path: &str) -> Option<Allowed> {
 /// Whether the role may call this method of the operator service, such as `Apply`.
 pub fn may_call(role: Role, method: &str) -> bool {
     rule(&format!("{OPERATOR}{method}")).is_some_and(|it| it.admits(Some(role)))
-}
-
-/// Refuses a command line of another version, unless it upgrades. One of 0.5.0 or earlier names no version.
-fn check_version(request: &http::Request<Body>) -> Result<(), Problem> {
-    let Some(method) = request.uri().path().strip_prefix(OPERATOR) else {
-        return Ok(());
-    };
-    let header = request.headers().get(http::header::USER_AGENT);
-    let products = header.and_then(|it| it.to_str().ok()).unwrap_or_default();
-    let is_same = products.split(' ').any(|it| it == frozen::USER_AGENT);
-    match is_same || frozen::OPERATOR_METHODS.contains(&method) {
-        true => Ok(()),
-        false => Err(frozen::other_command_line(frozen::VERSION)),
-    }
-}
-
-/// The error for a certificate that expired or was revoked after the connection was opened.
-fn stale_certificate(caller: &Caller, code: Code, what: &str) -> Problem {
-    let next = match caller.identity.role {
-        Role::Agent if code == Code::UnauthenticatedExpired => {
-            "the agent renews it by itself; if that fails: journalctl -u quorate-agent"
-        }
-        Role::Agent => "enroll again with a new token: quorate-agent enroll --force TOKEN",
-        Role::Admin | Role::Operator | Role::Viewer | Role::Coordinator => {
-            "ask an admin for a new certificate: quorate user create NAME --role ROLE -o context.yaml"
-        }
-    };
-    Problem::new(code, what).next(next)
-}
-
-/// The services of a listener, behind the table of roles.
-#[derive(Clone)]
-pub struct Authorized<S> {
-    auth: Arc<Auth>,
-    epoch: Arc<Epoch>,
-    inner: S,
-}
-
-impl<S> Authorized<S> {
-    pub fn new(auth: Arc<Auth>, epoch: Arc<Epoch>, inner: S) -> Self {
-        Authorized { auth, epoch, inner }
-    }
-
-    fn check(&self, request: &http::Request<Body>) -> Result<(), Problem> {
-        let path = request.uri().path();
-        let caller = request
-            .extensions()
-            .get::<Peer>()
-            .and_then(|peer| peer.caller.as_deref());
-        let allowed = rule(path).ok_or_else(|| unknown_method(Code::DeniedMethod))?;
-        if let Some(caller) = caller {
-            // A connection may live on after its certificate has expired or was revoked.
-            if caller.has_expired() && path != RENEW {
-                return Err(stale_certificate(
-                    caller,
-                    Code::UnauthenticatedExpired,
-                    "your certificate has expired",
-                ));
-            }
-            if caller.is_revoked(&self.auth) {
-                return Err(stale_certificate(
-                    caller,
-                    Code::UnauthenticatedRevoked,
-                    "your certificate was revoked",
-                ));
-            }
-        }
-        if allowed.admits(caller.map(|caller| caller.identity.role)) {
-            check_version(request)?;
-            return match self.epoch.refusal() {
-                Some(refusal) if needs_current_epoch(path, allowed) => Err(refusal),
-                Some(_) | None => Ok(()),
-            };
-        }
-        let who = caller.map_or("a caller without a certificate".to_owned(), |caller| {
-            caller.identity.to_string()
-        });
-        Err(Problem::new(
-            Code::DeniedRole,
-            format!("{who} is not allowed to call this method"),
-        )
-        .at(path.rsplit('/').next().unwrap_or_default())
-        .next("use the context of a user with the required role"))
-    }
-}
-
-impl<S> Service<http::Request<Body>> for Authorized<S>
-where
-    S: Service<http::Request<Body>, Response = http::Response<Body>>,
-    S::Future: Send + 'static,
-{
-    type Response = S::Response;
-    type Error = S::Error;
-    type Future = Pin<Box<dyn Future<Output = Result<S::Response, S::Error>> + Send>>;
-
-    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
-        self.inner.poll_ready(context)
-    }
-
-    fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-        match self.check(&request) {
-            Ok(()) if request.uri().path().starts_with(OPERATOR) => {
-                let call = self.inner.call(request);
-                Box::pin(async move {
-                    let _open = instruments::operator_call();
-                    call.await
-                })
-            }
-            Ok(()) => Box::pin(self.inner.call(request)),
-            Err(problem) => {
-                tracing::info!(
-                    path = request.uri().path(),
-                    code = problem.code,
-                    "refused a call"
-                );
-                Box::pin(async { Ok(to_status(problem).into_http()) })
-            }
-        }
-    }
 }
 
 #[cfg(test)]
@@ -325,23 +220,6 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_command_line_of_another_version_can_only_upgrade() {
-        let same = format!("{} tonic/0.14.0", frozen::USER_AGENT);
-        for (user_agent, path, is_admitted) in [
-            (same.as_str(), "Operator/Apply", true),
-            ("quorate/99.0.0 tonic/0.14.0", "Operator/Apply", false),
-            ("tonic/0.14.0", "Operator/Status", false),
-            ("tonic/0.14.0", "Operator/UpgradeQuorate", true),
-            ("tonic/0.14.0", "Agent/Session", true),
-        ] {
-            let request = http::Request::post(format!("/quorate.v1.{path}"));
-            let request = request.header(http::header::USER_AGENT, user_agent);
-            let checked = check_version(&request.body(Body::empty()).unwrap());
-            assert_eq!(checked.is_ok(), is_admitted, "{user_agent} {path}");
-        }
-    }
-
-    #[test]
     fn every_method_is_listed_once_and_no_other() {
         let listed: BTreeSet<String> = METHODS.iter().map(|(path, _)| (*path).to_owned()).collect();
         assert_eq!(listed.len(), METHODS.len());
@@ -367,6 +245,7 @@ pub(crate) mod tests {
             "ListTokens",
             "ShowEndpoint",
             "ShowApplication",
+            "ListWorkloads",
             "PlanRotation",
             "ShowCertificates",
             "PlanRemoval",

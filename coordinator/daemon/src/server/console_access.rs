@@ -114,14 +114,7 @@ impl ConsoleAccess {
                 .next("ask an operator to run: quorate console"));
             }
         };
-        let url = self
-            .settings
-            .url
-            .clone()
-            .unwrap_or_else(|| match virtual_ip {
-                Some(ip) => format!("https://{}", SocketAddr::new(ip, port)),
-                None => format!("https://{}:{port}", self.settings.host),
-            });
+        let url = self.settings.address(virtual_ip, port);
         let expires = clock::now() + LINK_VALIDITY;
         Ok(OpenConsoleResponse {
             fingerprint: self.fingerprint(&url)?,

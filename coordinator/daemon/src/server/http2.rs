@@ -1,8 +1,8 @@
 //! Serves HTTP/2 on established connections with hyper directly. tonic's server needs an 8 KiB task per connection, and closes old
 //! connections without notifying the client.
 
-use super::authorize::Authorized;
 use super::connection::{Connection, Peer};
+use super::gate::Authorized;
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use hyper::server::conn::http2::Builder;

@@ -10,6 +10,7 @@ mod nodes;
 pub mod snapshots;
 mod support_bundle;
 mod tokens;
+mod uninstall;
 
 use super::agent::caller;
 use super::status::{Answer, answer, problem, to_status};
@@ -74,11 +75,17 @@ impl Operator for OperatorService {
     forward! {
         upgrade_quorate(UpgradeQuorateRequest) -> ApplyResponse = coordinators.upgrade;
         change_coordinators(ChangeCoordinatorsRequest) -> ChangeCoordinatorsResponse = coordinators.change;
+        show_notifications(ShowNotificationsRequest) -> NotificationStatus = notifications.show;
+        set_notifications(SetNotificationsRequest) -> NotificationStatus = notifications.set;
+        test_notifications(TestNotificationsRequest) -> NotificationStatus = notifications.test;
         configure_application(ConfigureApplicationRequest) -> ConfigureApplicationResponse = application.configure;
+        show_application_passwords(ShowApplicationPasswordsRequest) -> ShowApplicationPasswordsResponse = application.passwords;
         deploy_application(DeployApplicationRequest) -> DeployApplicationResponse = application.deploy;
+        list_workloads(ListWorkloadsRequest) -> WorkloadList = application.list_workloads;
         stop_application_change(StopApplicationChangeRequest) -> StopApplicationChangeResponse = application.stop;
         interrupt_migrations(InterruptMigrationsRequest) -> InterruptMigrationsResponse = application.interrupt;
         set_application_backups(SetApplicationBackupsRequest) -> ApplyResponse = application.set_backups;
+        run_application_command(RunApplicationCommandRequest) -> RunApplicationCommandResponse = application.run_command;
     }
 
     forward! {
@@ -98,6 +105,7 @@ impl Operator for OperatorService {
         recreate_claim(RecreateClaimRequest) -> SwitchedVolume;
         plan_switch(SwitchVolumesRequest) -> PlanSwitchResponse;
         switch_volumes(SwitchVolumesRequest) -> ApplyResponse;
+        grow_volume(GrowVolumeRequest) -> GrowVolumeResponse;
         prune_volumes(PruneVolumesRequest) -> PruneVolumesResponse;
         show_endpoint(ShowEndpointRequest) -> ShowEndpointResponse;
         plan_rotation(RotateEndpointRequest) -> PlanRotationResponse;
@@ -124,6 +132,26 @@ impl Operator for OperatorService {
     }
 
     type WatchOperationStream = BoxStream<OperationEvent>;
+
+    async fn plan_uninstall(&self, _: Request<PlanUninstallRequest>) -> Answer<Installation> {
+        answer(uninstall::plan(&self.parts).await)
+    }
+
+    async fn begin_uninstall(
+        &self,
+        request: Request<BeginUninstallRequest>,
+    ) -> Answer<Installation> {
+        let (who, request) = open(request)?;
+        answer(uninstall::begin(&self.parts, &who, &request).await)
+    }
+
+    async fn uninstall_machine(
+        &self,
+        request: Request<UninstallMachineRequest>,
+    ) -> Answer<InstalledMachine> {
+        let (who, request) = open(request)?;
+        answer(run_to_completion(uninstall::machine(self.parts.clone(), who, request)).await)
+    }
 
     async fn plan(&self, request: Request<PlanRequest>) -> Answer<PlanResponse> {
         let (who, request) = open(request)?;
@@ -217,6 +245,21 @@ impl Operator for OperatorService {
         let (caller, _) = caller(&request)?;
         let request = request.into_inner();
         answer(self.logs.read(&self.parts, caller, request).await)
+    }
+
+    type ReadApplicationLogsStream = logs::Pages;
+
+    async fn read_application_logs(
+        &self,
+        request: Request<ReadApplicationLogsRequest>,
+    ) -> Answer<logs::Pages> {
+        let (caller, _) = caller(&request)?;
+        let request = request.into_inner();
+        answer(
+            self.logs
+                .read_application(&self.parts, caller, request)
+                .await,
+        )
     }
 
     type WatchStatusStream = BoxStream<StatusEvent>;

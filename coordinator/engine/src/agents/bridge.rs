@@ -1,15 +1,16 @@
 //! Implements [`Agents`] with the real sessions of this process.
 
-use super::{AgentEvent, AgentState, Agents};
+use super::{AgentEvent, AgentState, Agents, away};
 use crate::clock::ms_of;
 use quorate_access::auth::Auth;
 use quorate_access::sessions::{Event, NodeView, Sessions};
 use quorate_proto::coordinators::agent_status;
-use quorate_proto::v1::{Code, CoordinatorMessage, OrderDone, Problem};
+use quorate_proto::v1::{Code, CoordinatorMessage, LogQuery, LogReply, OrderDone, Problem};
 use quorate_store::{Kind, Prefix, Store};
 use quorate_system::instruments::INSTRUMENTS;
 use std::sync::Arc;
 use std::time::Instant;
+use tokio::sync::oneshot;
 
 pub struct SessionAgents {
     sessions: Arc<Sessions>,
@@ -80,6 +81,11 @@ impl Agents for SessionAgents {
             .because("the machine is down, its agent is stopped, or the network to it is down")
             .next(agent_status(name))
         })
+    }
+
+    fn query(&self, name: &str, query: LogQuery) -> Result<oneshot::Receiver<LogReply>, Problem> {
+        let sent = self.sessions.query_logs(name, query);
+        sent.map_err(|error| away(name, error.to_string()))
     }
 
     async fn revoke(&self, who: &str, name: &str, node_id: &str) -> Result<(), Problem> {

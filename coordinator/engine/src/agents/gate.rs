@@ -6,8 +6,9 @@
 use super::{AgentState, Agents};
 use quorate_proto::frozen;
 use quorate_proto::limits::PROTOCOL;
-use quorate_proto::v1::{CoordinatorMessage, Problem};
+use quorate_proto::v1::{CoordinatorMessage, LogQuery, LogReply, Problem};
 use std::sync::Arc;
+use tokio::sync::oneshot;
 
 pub struct Gate(pub Arc<dyn Agents>);
 
@@ -38,6 +39,13 @@ impl Agents for Gate {
             return Err(frozen::other_agent(name, &agent.version));
         }
         self.0.send(name, message)
+    }
+
+    fn query(&self, name: &str, query: LogQuery) -> Result<oneshot::Receiver<LogReply>, Problem> {
+        match self.0.get(name).filter(AgentState::is_other_version) {
+            Some(agent) => Err(frozen::other_agent(name, &agent.version)),
+            None => self.0.query(name, query),
+        }
     }
 
     async fn revoke(&self, who: &str, name: &str, node_id: &str) -> Result<(), Problem> {

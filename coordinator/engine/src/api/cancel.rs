@@ -96,7 +96,7 @@ async fn store_request(
         cancelled_by: Some(caller.to_owned()),
         ..operation
     };
-    let detail = format!("{id}: {} of {}", operation.kind, record.name);
+    let detail = format!("{id}: {} of {}", operation.kind, operation.place());
     // Rewrite the cluster's record unchanged to bump its revision: the loop's writes to an operation are conditional on it.
     let transaction = Transaction::new()
         .replace(key, entry.revision, &operation)

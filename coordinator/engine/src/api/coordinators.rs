@@ -124,6 +124,16 @@ impl Engine {
         query::succeeded(done.result.unwrap_or_default()).map(drop)
     }
 
+    /// Runs an order that belongs to no cluster and may take long. It fails soon after the machine has gone.
+    pub async fn order_lasting(
+        &self,
+        node: &str,
+        seconds: u32,
+        action: Action,
+    ) -> Result<OrderResult, Problem> {
+        query::lasting(&self.shared, node, self.shared.order(seconds, action)).await
+    }
+
     /// Whether [`Engine::upgrade_coordinator`] could order the installation now.
     pub fn check_upgrade(&self, node: &str, release: &Release) -> Result<(), Problem> {
         own_packages::order(&self.shared, node, PACKAGE, release).map(drop)

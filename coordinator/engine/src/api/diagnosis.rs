@@ -7,7 +7,8 @@ use crate::agents::AgentStates;
 use crate::controllers::joins;
 use crate::execute::snapshots;
 use crate::observe::{
-    availability, balancers, components, facts_from, isolation, old_agents, pace, storage, versions,
+    availability, balancers, certificates, components, facts_from, isolation, old_agents, pace,
+    storage, versions,
 };
 use crate::operations;
 use crate::shared::Shared;
@@ -20,6 +21,7 @@ use quorate_proto::sync::lock;
 use quorate_proto::v1::*;
 use quorate_spec::{apt, defaults};
 use quorate_state::ClusterRecord;
+use quorate_state::disclosure;
 use std::collections::BTreeMap;
 
 /// How long a notice says that a node has fenced itself.
@@ -45,7 +47,10 @@ pub struct Gathered<'a> {
     other_versions: BTreeMap<String, OtherVersion>,
     /// The system's time, by which a plan also judges the apt key.
     system_unix: u64,
+    licence_expires_unix: Option<i64>,
+    channels: Vec<Finding>,
     link_failure: Option<CheckLine>,
+    has_application: bool,
 }
 
 /// The diagnosis from the reports, and from the failures that probes have left.
@@ -72,6 +77,9 @@ impl<'a> Gathered<'a> {
         let operation = operation.transpose()?.flatten();
         facts.failures = operation.map(|it| it.failures).unwrap_or_default().into();
         let link_failure = lock(&shared.link_failure).clone();
+        let licence = lock(&shared.licence_expiry).clone();
+        let licence = licence.filter(|(cluster, _)| *cluster == record.name);
+        let channels = lock(&shared.channels).clone();
         let known = Known::of(shared, record);
         Ok(Gathered {
             round: round::next(&facts, desired, now),
@@ -81,6 +89,9 @@ impl<'a> Gathered<'a> {
             restore_points: known,
             snapshot_failures: (shared.snapshot_failures.get(&record.name)).unwrap_or_default(),
             link_failure,
+            has_application: disclosure::has_application(&shared.store, &record.name),
+            licence_expires_unix: licence.map(|(_, expires_unix)| expires_unix),
+            channels,
             other_versions: old_agents::other_versions(shared, &agents),
             system_unix: quorate_system::clock::unix().unsigned_abs(),
             store_notices: shared.store.notices(),
@@ -101,11 +112,23 @@ impl<'a> Gathered<'a> {
         let of_cluster = self.verdicts(cx).into_iter().chain(self.notices());
         let mut verdicts = components::lines(record, agents, self.now);
         verdicts.extend(of_cluster.map(|it| CheckLine::new(Category::Cluster, &record.name, it)));
+        let is_of_addons = |it: &&mut Finding| {
+            it.name == CheckName::Addons || it.name.starts_with(CheckName::AddonHealth.as_ref())
+        };
+        if self.has_application {
+            let findings = verdicts.iter_mut().filter_map(|it| it.finding.as_mut());
+            findings
+                .filter(is_of_addons)
+                .flat_map(|it| &mut it.problem)
+                .for_each(disclosure::advise_customer);
+        }
+        verdicts.extend(certificates::expiring(&record.name, agents, self.now));
         verdicts.extend((self.link_failure.clone()).filter(|it| it.node == record.name));
         diagnose(&Evidence {
             cx,
             round: &self.round,
             cluster: &record.name,
+            kubeadm_documents: &record.spec.cluster.kubeadm_documents,
             ignored: &record.spec.cluster.ignore_preflight_errors,
             stage: self.stage(),
             is_endpoint_virtual: layout::host(self.desired, &self.around.resolved)
@@ -117,6 +140,7 @@ impl<'a> Gathered<'a> {
             balancers: &self.balancers,
             references: endpoint::references(record, self.desired, &self.facts, agents),
             https: entrances::https(record),
+            licence_expires_unix: self.licence_expires_unix,
             verdicts,
             checked,
         })
@@ -137,7 +161,8 @@ impl<'a> Gathered<'a> {
         let named = |name: CheckName| {
             move |(severity, problem)| Finding::new(name, severity, Some(problem))
         };
-        let volumes = problems::all(&Volumes::new(&self.restore_points, record, cx, agents));
+        let volumes = Volumes::new(&self.restore_points, record, cx, agents);
+        let volumes = problems::all(&volumes, self.has_application);
         let volumes = volumes.into_iter().take(MAX_OF_VOLUMES);
         let mut all = Vec::from_iter(volumes.map(problems::finding));
         let severity = match spec.ignores(CheckName::ReleaseSupport) {
@@ -152,6 +177,7 @@ impl<'a> Gathered<'a> {
         all.extend((self.backups.iter()).map(|it| restore_points::finding(record, it, now.0)));
         let key = apt::key_expiry(spec.apt.as_ref(), self.system_unix);
         all.extend(key.map(named(CheckName::AptKey)));
+        all.extend(self.channels.iter().cloned());
         all.extend(self.store_notices.iter().map(|notice| {
             let problem = Problem::new(Code::StoreNotice, notice).at("the coordinator's state");
             problem.warning(CheckName::Store)

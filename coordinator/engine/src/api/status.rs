@@ -25,7 +25,7 @@ use quorate_planner::safety::{self, quorum};
 use quorate_proto::v1::*;
 use quorate_state::{ClusterRecord, disclosure, unknown_cluster};
 use quorate_store::{Key, Kind, Prefix};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// How many certificates are shown, soonest expiry first. `quorate certificates` lists all of them.
@@ -77,6 +77,16 @@ impl Engine {
             remaining -= answer.clusters.last().map_or(0, |it| it.nodes.len());
         }
         Ok(answer)
+    }
+
+    /// The status of each node of a cluster, by name.
+    pub fn node_statuses(
+        &self,
+        cluster: &str,
+    ) -> Result<BTreeMap<String, ClusterNodeStatus>, Problem> {
+        let status = self.cached_or_build(cluster)?;
+        let nodes = status.iter().flat_map(|status| &status.1);
+        Ok(nodes.map(|it| (it.name.clone(), it.clone())).collect())
     }
 
     /// The status of one cluster as of now, and its diagnosis.
@@ -172,10 +182,22 @@ fn describe(shared: &Shared, seen: &Gathered<'_>, diagnosis: &Diagnosis) -> Clus
         version_notes: versions::notes(record, agents),
         postponed: unattended::describe(shared, &record.name),
         backups: seen.backups.clone(),
+        shared_claims: shared_claims(facts),
         rehearsal: record.is_rehearsal(),
         shutdown_unix: shutdown.map_or(0, |shutdown| shutdown.since.unix()),
         ..findings(diagnosis, &record.name)
     }
+}
+
+fn shared_claims(facts: &Facts) -> Vec<SharedClaim> {
+    let claims = facts.volumes.claims().iter().filter(|it| it.is_shared);
+    let shared = claims.filter_map(|claim| {
+        Some(SharedClaim {
+            claim: claim.name.clone(),
+            node: claim.node.clone()?.0,
+        })
+    });
+    shared.take(MAX_LISTED).collect()
 }
 
 /// The fields that are views of the diagnosis.
@@ -197,6 +219,12 @@ fn findings(diagnosis: &Diagnosis, cluster: &str) -> ClusterStatus {
         addons: addons.collect(),
         volume_problems: problems(&[CheckName::Volumes], &[Severity::Fatal, Severity::Warning]),
         entrance_problems: warnings(&[CheckName::LoadBalancerService, CheckName::HTTPS]),
+        warnings: warnings(&[
+            CheckName::DiskSpace,
+            CheckName::Certificate,
+            CheckName::Licence,
+            CheckName::Notifications,
+        ]),
         orphans: warnings(&[CheckName::Orphans]),
         joins: warnings(&[CheckName::JoinRequest]),
         fragile_workloads: warnings(&[CheckName::FragileWorkloads]),

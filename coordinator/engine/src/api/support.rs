@@ -1,13 +1,18 @@
-//! What a support bundle needs from the engine: the nodes' files, and the secrets that must not be in it.
+//! What support needs from the engine: the nodes' files, a vendor's commands, and the secrets that must not be in a bundle.
 
 use super::Engine;
 use crate::execute::query;
+use prost::Message;
+use quorate_proto::mask::is_ordinary;
 use quorate_proto::v1::order::Action;
-use quorate_proto::v1::{Collect, Problem};
+use quorate_proto::v1::{Code, Collect, CommandOutput, JoinMaterial, Problem, RunCommand};
 use quorate_spec::backups::Location;
 use std::collections::{BTreeMap, BTreeSet};
 
 const COLLECT_SECONDS: u32 = 25;
+/// The agent needs this long to find a command's container, and to stop the command after its timeout.
+const COMMAND_MARGIN_SECONDS: u32 = 25;
+const CHECK_FIRST: &str = "check what it has done before you run it again";
 /// Replacing a shorter password would garble the text, and reveal the password by what is missing.
 const MIN_PASSWORD_BYTES: usize = 5;
 const MIN_KEY_BYTES: usize = 16;
@@ -19,6 +24,34 @@ impl Engine {
             .shared
             .order(COLLECT_SECONDS, Action::Collect(Collect {}));
         Ok(query::send(&self.shared, node, order).await?.collected)
+    }
+
+    /// Runs `command` in a container on `node`. The order is delivered once, so a command whose answer is lost is not repeated.
+    pub async fn run_command(
+        &self,
+        node: &str,
+        order: RunCommand,
+        command: Vec<String>,
+    ) -> Result<CommandOutput, Problem> {
+        let seconds = order.timeout_seconds.saturating_add(COMMAND_MARGIN_SECONDS);
+        let order = self.shared.order(seconds, Action::RunCommand(order));
+        let material = JoinMaterial {
+            command,
+            ..JoinMaterial::default()
+        };
+        let sealed = material.encode_to_vec();
+        let done = self.shared.query_with_secrets(node, order, sealed).await;
+        let done = done.map_err(may_have_run)?;
+        query::succeeded(done.result.unwrap_or_default()).map_err(may_have_run)?;
+        let material = JoinMaterial::decode(done.sealed.as_slice()).unwrap_or_default();
+        material.output.ok_or_else(|| {
+            Problem::new(
+                Code::CommandFailed,
+                "the command has run, but its output is lost",
+            )
+            .because(format!("the connection to {node} was interrupted"))
+            .next(CHECK_FIRST)
+        })
     }
 
     /// The passwords of all cluster files, and whatever looks like a key in their `files` and their charts' values.
@@ -54,9 +87,31 @@ impl Engine {
             let charts = spec.manifests.iter().flat_map(|it| &it.chart);
             let values = charts.flat_map(|it| &it.values);
             let texts = spec.files.iter().map(|it| &it.content.0).chain(values);
-            secrets.extend(texts.flat_map(|it| keys(it)).map(str::to_owned));
+            secrets.extend(
+                texts
+                    .flat_map(|it| keys(it))
+                    .filter(|it| !is_ordinary(it))
+                    .map(str::to_owned),
+            );
         }
         Ok(secrets)
+    }
+}
+
+fn may_have_run(problem: Problem) -> Problem {
+    let unknown = [
+        Code::AgentNoAnswer,
+        Code::OrderInterrupted,
+        Code::OrderTimeout,
+    ];
+    match unknown.iter().any(|code| problem.code == *code) {
+        true => Problem::new(
+            Code::CommandFailed,
+            "the command may have run, in full or in part",
+        )
+        .because(problem.reason())
+        .next(CHECK_FIRST),
+        false => problem,
     }
 }
 

@@ -49,7 +49,7 @@ impl Engine {
         });
         let user = &request.user;
         let seconds = request.validity_seconds;
-        let detail = format!("{}: {user} for {seconds} s", record.name);
+        let detail = format!("{}: kubeconfig of {user} for {seconds} s", record.name);
         self.shared.audit(caller, "sign-user", detail).await?;
         let result = query::ask(&self.shared, &record, &signer.0, SIGN_SECONDS, action).await?;
         Ok(SignUserResponse {

@@ -1,5 +1,6 @@
 //! The calls about volumes: their list, the operations on them, and the orders with which the daemon moves their data.
 
+mod grow;
 mod kept;
 pub mod lines;
 pub mod problems;
@@ -20,6 +21,11 @@ use quorate_proto::v1::{ListVolumesRequest, ListVolumesResponse, Problem, Volume
 use quorate_state::ClusterRecord;
 
 impl Engine {
+    /// Where the nodes may have the cluster's volumes.
+    pub fn volume_roots(&self, record: &quorate_state::ClusterRecord) -> Vec<String> {
+        crate::operations::shutdown::forget::volume_roots(&self.shared, record)
+    }
+
     pub async fn list_volumes(
         &self,
         _caller: &str,
@@ -31,7 +37,7 @@ impl Engine {
             .iter()
             .filter(|it| it.spec.has_kubernetes() && it.bootstrap_node.is_some())
         {
-            match Claims::awaited(&self.shared, record, |_| true).await {
+            match Claims::for_list(&self.shared, record).await {
                 Ok(claims) => {
                     list.volumes.extend(self.lines(record, &claims));
                     list.kept.extend(kept::list(claims.inputs(), &record.name));

@@ -6,6 +6,7 @@ use crate::events::progress::ProgressReporter;
 use crate::observe::View;
 use crate::shared::Shared;
 use quorate_planner::model::{Maintenance, MaintenanceStage, NodeName, StepKind};
+use quorate_planner::operations::maintenance::can_take_pods;
 use quorate_planner::round;
 use quorate_proto::v1::Problem;
 use quorate_state::{ClusterRecord, OperationRecord, OperationState, history};
@@ -69,7 +70,13 @@ fn end_patch(record: &mut ClusterRecord, view: &View, state: OperationState) {
         return;
     };
     if state == OperationState::Done {
-        return record.upkeep.failed_patch.clear();
+        // The failed patch has left a node cordoned that was not healthy then, and this one may have had nothing to install on it.
+        for name in std::mem::take(&mut record.upkeep.failed_patch) {
+            if view.facts.cordoned.contains(&name) && can_take_pods(&view.facts, &name) {
+                record.update.cordons.nodes.insert(name.0);
+            }
+        }
+        return;
     }
     // A cancelled window does not go on with other nodes.
     record.upkeep.left_out.clear();
@@ -111,7 +118,13 @@ pub async fn store(
 }
 
 pub fn record_end(transaction: Transaction, operation: &OperationRecord) -> Transaction {
-    let detail = format!("{}: {}", operation.id, operation.state);
+    let detail = format!(
+        "{}: {}: {} of {}",
+        operation.id,
+        operation.state,
+        operation.kind,
+        operation.place()
+    );
     transaction
         .put(Key::operation(&operation.id), operation)
         .audit(&operation.ordered_by, "operation-end", detail)

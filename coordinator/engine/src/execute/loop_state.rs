@@ -98,7 +98,9 @@ impl LoopState {
         event: &str,
     ) -> Result<(), Problem> {
         let update = view.update(record);
-        self.commit(update.audit(view.ordered_by(), event, &record.name))
+        let place = view.operation.as_ref().map(|operation| operation.place());
+        let detail = place.unwrap_or_else(|| record.name.clone());
+        self.commit(update.audit(view.ordered_by(), event, detail))
             .await
     }
 

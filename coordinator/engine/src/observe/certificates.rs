@@ -5,6 +5,7 @@ use quorate_planner::model::{NodeName, Renewal, Time};
 use quorate_proto::coordinators::machine;
 use quorate_proto::v1::*;
 use quorate_state::{COORDINATOR, ClusterRecord};
+use quorate_text::units::{ms, rfc3339};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The kind of an agent's own certificate.
@@ -82,6 +83,37 @@ pub fn summary(agents: &AgentStates, now: Time) -> CertificateSummary {
     };
     summary.first = first.into_iter().map(shown).collect();
     summary
+}
+
+/// A warning for each connected node that has a certificate near its end or past it. It names the one that ends first.
+pub fn expiring(cluster: &str, agents: &AgentStates, now: Time) -> Vec<CheckLine> {
+    let now = now.unix();
+    let is_ending = |it: &&CertificateInfo| {
+        let ending = [CertificateState::EndsSoon, CertificateState::Ended];
+        it.kind != AGENT && ending.contains(&state(it, now))
+    };
+    let connected = agents.iter().filter(|(_, agent)| agent.connected);
+    let lines = connected.filter_map(|(node, agent)| {
+        let ending = agent.report.as_ref()?.certificates.iter().filter(is_ending);
+        let first = ending.min_by_key(|it| it.not_after_unix)?;
+        let file = first.location.rsplit('/').next().unwrap_or_default();
+        let verb = if first.not_after_unix > now {
+            "expires"
+        } else {
+            "expired"
+        };
+        let date = rfc3339(ms(first.not_after_unix));
+        let problem = Problem::new(
+            Code::Certificate,
+            format!("{file} on {node} {verb} at {date}"),
+        )
+        .at(&first.location)
+        .because("it has not been renewed")
+        .next(next_step(cluster, node, first));
+        let finding = problem.warning(CheckName::Certificate.of(file));
+        Some(CheckLine::new(Category::Node, node, finding))
+    });
+    lines.collect()
 }
 
 /// The component for a kind of certificate, if the cluster cannot run without it.
@@ -188,6 +220,25 @@ mod tests {
             let judged = classify("c", "n", certificate(from, to), at * DAY);
             assert_eq!(judged.state, state, "{from}-{to} at {at}");
             assert_eq!(judged.next.is_empty(), state == "ok");
+        }
+    }
+
+    #[test]
+    fn a_node_has_one_warning_for_its_certificates_that_end_soon() {
+        let at = |file: &str, to_day| CertificateInfo {
+            location: format!("/pki/{file}"),
+            ..certificate(0, to_day)
+        };
+        let mut agent = AgentState::reporting(|report| {
+            report.certificates = vec![at("late.crt", 370), at("first.crt", 365)];
+        });
+        agent.connected = true;
+        let agents = BTreeMap::from([("n1".into(), agent)]);
+        let on_day = |day: i64| expiring("c", &agents, Time((day * DAY).unsigned_abs() * 1_000));
+        assert_eq!(on_day(100), []);
+        for day in [350, 400] {
+            let found = Vec::from_iter(on_day(day).iter().map(|it| (it.key(), it.holds())));
+            assert_eq!(found, [("n1/Certificate-first.crt".to_owned(), true)]);
         }
     }
 

@@ -5,14 +5,17 @@ use super::{facts_from, pace, volumes};
 use crate::agents::AgentStates;
 use crate::shared::Shared;
 use quorate_planner::backups::Mount;
-use quorate_planner::model::{Claim, ClaimPhase, Inputs, NodeName};
+use quorate_planner::model::{Claim, ClaimPhase, Inputs, NodeName, Time};
 use quorate_proto::v1::{ClaimUser, Code, Problem};
 use quorate_state::{ClusterRecord, desired};
 use std::collections::BTreeSet;
 use std::time::Duration;
+use tokio::time::Instant;
 
 /// The claims are unknown for a moment after each change, and for some seconds after a control plane has failed.
 const AWAITED_FOR: Duration = Duration::from_secs(20);
+/// A list waits only this long while no API server is ready, because a person can ask again.
+const API_AWAITED_FOR: Duration = Duration::from_secs(2);
 const POLL: Duration = Duration::from_millis(250);
 
 pub struct Claims {
@@ -41,19 +44,46 @@ impl Claims {
         record: &ClusterRecord,
         is_ready: impl Fn(&Self) -> bool,
     ) -> Result<Self, Problem> {
-        let deadline = tokio::time::Instant::now() + AWAITED_FOR;
+        Claims::wait(shared, record, AWAITED_FOR, is_ready).await
+    }
+
+    /// Like [`Self::awaited`], and fails sooner if Kubernetes is down.
+    pub async fn for_list(shared: &Shared, record: &ClusterRecord) -> Result<Self, Problem> {
+        Claims::wait(shared, record, API_AWAITED_FOR, |_| true).await
+    }
+
+    /// `without_api` replaces the usual limit while no API server is ready.
+    async fn wait(
+        shared: &Shared,
+        record: &ClusterRecord,
+        without_api: Duration,
+        is_ready: impl Fn(&Self) -> bool,
+    ) -> Result<Self, Problem> {
+        let start = Instant::now();
         loop {
             let claims = Claims::of(shared, record)?;
             let volumes = &claims.seen.facts.volumes;
             let is_known = volumes.listing.known().is_some() && claims.users(record).is_some();
             let is_hopeless = record.active.shutdown().is_some();
-            let is_over = is_hopeless || tokio::time::Instant::now() >= deadline;
+            let limit = match claims.is_api_down(shared, record) {
+                true => without_api,
+                false => AWAITED_FOR,
+            };
+            let is_over = is_hopeless || start.elapsed() >= limit;
             match is_known {
                 true if is_over || is_ready(&claims) => return Ok(claims),
                 false if is_over => return Err(unknown(record)),
                 true | false => tokio::time::sleep(POLL).await,
             }
         }
+    }
+
+    /// A coordinator that has just started cannot tell, because the agents may not have returned yet.
+    fn is_api_down(&self, shared: &Shared, record: &ClusterRecord) -> bool {
+        let now = self.seen.now;
+        let listened = Duration::from_millis(now.since(Time(shared.started_ms)));
+        let mut views = pace::recent_views(&record.spec, &self.agents, now);
+        listened >= AWAITED_FOR && !views.any(|(_, kube)| kube.api_ready)
     }
 
     pub fn inputs(&self) -> Inputs<'_> {

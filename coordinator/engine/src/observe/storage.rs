@@ -123,7 +123,7 @@ pub fn weakness(code: &str) -> Option<&'static str> {
     let all = [
         (
             Code::FragileLocalVolume,
-            "one replica on a volume that other nodes are not known to reach",
+            "all replicas on a volume that other nodes are not known to reach",
         ),
         (Code::FragileOneNode, "all replicas on one node"),
         (

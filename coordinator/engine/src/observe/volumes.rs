@@ -156,6 +156,7 @@ fn listing_of(via: NodeName, listing: &v1::ClaimListing) -> Listing {
             v1::LocalClass::Default => LocalClass::Default,
         },
         has_other_default: listing.other_default,
+        class_predates_growth: listing.class_predates_growth,
     }
 }
 
@@ -189,6 +190,8 @@ pub fn claim_of(claim: &v1::Claim) -> Claim {
         }),
         storage_class: claim.storage_class.clone(),
         requested_bytes: claim.requested_bytes,
+        awaits_growth: claim.awaits_growth,
+        is_shared: claim.shared,
         refusal: unless_empty(&claim.refusal),
     }
 }

@@ -3,6 +3,7 @@
 
 use super::operation::Operation;
 use super::refusals::{self, busy};
+use super::subject;
 use crate::shared::Shared;
 use quorate_planner::model::ChangeKind;
 use quorate_proto::v1::{ApplyResponse, ArtifactRef, Problem};
@@ -96,7 +97,10 @@ impl Admission<'_> {
         }
         let shared = self.shared;
         let key = Key::cluster(&record.name);
-        let operation = new(shared, self.caller, kind, &record.name);
+        let operation = OperationRecord {
+            subject: subject::of(shared, &kind, &record),
+            ..new(shared, self.caller, kind, &record.name)
+        };
         let mut transaction = match expected {
             None => transaction.absent(key.clone()),
             Some(revision) => transaction.unchanged(key.clone(), revision),
@@ -120,8 +124,10 @@ impl Admission<'_> {
         record.revision += 1;
         record.operation = Some(operation.id.clone());
         let detail = format!(
-            "{} revision {}: operation {}",
-            record.name, record.revision, operation.id
+            "{}, revision {}: operation {}",
+            operation.place(),
+            record.revision,
+            operation.id
         );
         let transaction = transaction
             .put(key, &record)
@@ -184,6 +190,7 @@ pub fn new(shared: &Shared, caller: &str, kind: OperationKind, cluster: &str) ->
         id: shared.new_id().to_string().to_ascii_lowercase(),
         cluster: cluster.to_owned(),
         kind,
+        subject: String::new(),
         state: OperationState::Running,
         ordered_by: caller.to_owned(),
         started_ms: shared.now_ms(),

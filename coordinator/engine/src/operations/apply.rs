@@ -11,6 +11,7 @@ mod dropped;
 mod entrances;
 mod etcd;
 pub mod installer;
+mod resizes;
 mod resolve;
 mod restore;
 mod security;

@@ -11,7 +11,7 @@ use super::refusals::retry_later;
 use crate::execute::{LoopState, completion};
 use crate::observe::View;
 use quorate_planner::model::{
-    ActiveOperation, Decision, KeyPart, KeyRotation, KeyStage, NodeName, StepKind,
+    ActiveOperation, Decision, KeyPart, KeyRotation, KeyStage, LeftCordons, NodeName, StepKind,
 };
 use quorate_planner::operations::key_rotation;
 use quorate_proto::v1::Problem;
@@ -29,7 +29,10 @@ impl Operation for KeyRotation {
             .first()
             .filter(|_| self.part == Some(KeyPart::Pods))
         {
-            Some(node) => OnFailure::DiscardAndUncordon(node.clone()),
+            Some(node) => OnFailure::DiscardWithCordons(LeftCordons {
+                lifted: vec![node.clone()],
+                kept: Vec::new(),
+            }),
             None => OnFailure::Discard,
         }
     }

@@ -13,7 +13,7 @@ use quorate_planner::model::{
     ActiveOperation, Decision, MaintainedNode, Maintenance, MaintenanceStage, NodeMaintenance,
     StepKind,
 };
-use quorate_planner::operations::maintenance::refused_after_drain;
+use quorate_planner::operations::maintenance::{left_cordons, refused_after_drain};
 use quorate_proto::v1::Problem;
 use quorate_state::{ClusterRecord, OrderRecord};
 
@@ -30,19 +30,8 @@ impl Operation for NodeMaintenance {
         Some(retry_later(record, what))
     }
 
-    fn on_failure(&self, _view: &View) -> OnFailure {
-        let nodes = self
-            .current()
-            .iter()
-            .filter(|node| self.is_away(&node.name));
-        let names: Vec<&str> = nodes.map(|it| it.name.0.as_str()).collect();
-        match !names.is_empty() {
-            true => OnFailure::DiscardWithHint(format!(
-                "when they are healthy again: quorate node uncordon {}",
-                names.join(" ")
-            )),
-            false => OnFailure::Discard,
-        }
+    fn on_failure(&self, view: &View) -> OnFailure {
+        OnFailure::DiscardWithCordons(left_cordons(self, view.inputs()))
     }
 
     /// A failure ends a maintenance for good.

@@ -2,7 +2,7 @@
 
 use crate::execute::{LoopState, completion};
 use crate::observe::View;
-use quorate_planner::model::{ActiveOperation, Decision, NodeName};
+use quorate_planner::model::{ActiveOperation, Decision, LeftCordons};
 use quorate_proto::v1::{Health, Problem};
 use quorate_state::{ClusterRecord, OrderRecord};
 
@@ -86,10 +86,8 @@ pub enum OnFailure {
     Keep,
     /// The state is removed from the record.
     Discard,
-    /// The state is removed, and the error starts with this next step.
-    DiscardWithHint(String),
-    /// The state is removed, and a temporary cordon of this node is lifted.
-    DiscardAndUncordon(NodeName),
+    /// The state is removed, and it has cordoned nodes.
+    DiscardWithCordons(LeftCordons),
 }
 
 /// What [`Operation::advance`] has written.

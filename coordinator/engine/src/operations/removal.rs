@@ -15,7 +15,7 @@ use super::operation::{CancelRefusal, Effect, OnFailure, Operation};
 use super::refusals::busy;
 use crate::execute::{LoopState, storage};
 use crate::observe::View;
-use quorate_planner::model::{ActiveOperation, Decision, Removal, StepKind};
+use quorate_planner::model::{ActiveOperation, Decision, LeftCordons, Removal, StepKind};
 use quorate_planner::operations::removal::can_stay;
 use quorate_planner::safety::storage::lasting_refusal;
 use quorate_proto::v1::Problem;
@@ -60,8 +60,10 @@ impl Operation for Removal {
         let node = &self.node;
         let drain = view.facts.failure(StepKind::Drain, node);
         if self.drained || drain.is_some_and(|it| it.permanent) {
-            let hint = format!("{node} is still cordoned: quorate node uncordon {node}");
-            return OnFailure::DiscardWithHint(hint);
+            return OnFailure::DiscardWithCordons(LeftCordons {
+                lifted: Vec::new(),
+                kept: vec![node.clone()],
+            });
         }
         OnFailure::Discard
     }

@@ -22,6 +22,7 @@ use quorate_state::{ClusterRecord, load_balancer, services};
 use quorate_text::names::is_listed;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use tokio::sync::OnceCell;
 use tokio::task::JoinSet;
 use verdict::{Inside, Seen};
 
@@ -31,7 +32,7 @@ const NODE_PORTS_TRIED: usize = 3;
 
 pub async fn try_link(shared: &Arc<Shared>, record: &ClusterRecord, link: &str) {
     let entrances = Vec::from_iter(list::of_link(record, link));
-    let mut findings = Visitor::new(shared, record).judge(entrances, None).await;
+    let mut findings = Visitor::new(shared, record).judge(entrances).await;
     remember_link(shared, findings.pop().map(|it| line(record, it)));
 }
 
@@ -48,15 +49,21 @@ pub async fn check(shared: &Arc<Shared>, record: &ClusterRecord) -> Vec<CheckLin
     let visitor = Visitor::new(shared, record);
     let survey = visitor.survey().await;
     let link = services::application_link(&shared.store, &record.name);
-    let mut entrances = list::of_cluster(record, survey.as_ref());
+    let mut entrances = list::of_cluster(record, survey);
     entrances.extend(link.and_then(|link| list::of_link(record, &link)));
+    // An agent makes its visits in order, and slow hosts must not keep it from the others.
+    entrances.sort_by_key(|it| matches!(it.target, Target::Ingress(_)));
     let is_tried = entrances.iter().any(|it| matches!(it.target, Target::Link));
-    let mut findings = visitor.judge(entrances, survey).await;
+    let of_traefik = survey.filter(|_| record.spec.has_traefik);
+    let missing_secrets = of_traefik.map_or_default(verdict::of_missing_secrets);
+    let mut findings = visitor.judge(entrances).await;
     let is_link = |it: &&Finding| is_tried && it.subject(CheckName::Entrance) == Some(list::LINK);
     if let Some(link) = findings.iter().find(is_link) {
         remember_link(shared, Some(line(record, link.clone())));
     }
     findings.extend(visitor.resolve_hostname().await);
+    findings.extend(missing_secrets);
+    findings.extend(verdict::of_untried_hosts(record, survey));
     findings.extend(verdict::of_missing_redirect(record));
     findings.extend(verdict::of_trusted_pods(record));
     findings.into_iter().map(|it| line(record, it)).collect()
@@ -76,6 +83,7 @@ struct Visitor<'a> {
     record: &'a ClusterRecord,
     /// The agents that can make visits.
     agents: AgentStates,
+    surveyed: OnceCell<Option<EntranceSurvey>>,
 }
 
 impl<'a> Visitor<'a> {
@@ -88,10 +96,17 @@ impl<'a> Visitor<'a> {
             shared,
             record,
             agents,
+            surveyed: OnceCell::new(),
         }
     }
 
-    async fn survey(&self) -> Option<EntranceSurvey> {
+    /// A survey that has failed is not repeated, because each may take [`SECONDS`].
+    async fn survey(&self) -> Option<&EntranceSurvey> {
+        let surveyed = self.surveyed.get_or_init(|| self.ask_for_survey()).await;
+        surveyed.as_ref()
+    }
+
+    async fn ask_for_survey(&self) -> Option<EntranceSurvey> {
         let mut views = pace::recent_views(&self.record.spec, &self.agents, self.shared.now());
         let publishes = self.record.spec.publishing != Publishing::Off;
         let (agent, _) = views.find(|(_, kube)| publishes && kube.api_ready)?;
@@ -126,7 +141,7 @@ impl<'a> Visitor<'a> {
         Some(&node?.name)
     }
 
-    /// Makes each visit from its node, with one order for each node. An outcome is missing if its order has failed.
+    /// Makes each visit from its node, with one order for each node. An outcome is missing if its order has failed or has run out of time.
     async fn visit(&self, visits: Vec<(&str, Visit)>) -> Vec<Option<VisitOutcome>> {
         let mut outcomes = vec![None; visits.len()];
         let mut by_node = BTreeMap::<&str, (Vec<usize>, Vec<Visit>)>::new();
@@ -151,11 +166,7 @@ impl<'a> Visitor<'a> {
     }
 
     /// One finding for each name, which is the worst of its addresses.
-    async fn judge(
-        &self,
-        mut entrances: Vec<Entrance>,
-        mut survey: Option<EntranceSurvey>,
-    ) -> Vec<Finding> {
+    async fn judge(&self, mut entrances: Vec<Entrance>) -> Vec<Finding> {
         let names = BTreeSet::from_iter(entrances.iter().map(|it| it.name.clone()));
         entrances.retain(|it| self.visitor_of(&it.visit.address).is_some());
         let from =
@@ -170,16 +181,17 @@ impl<'a> Visitor<'a> {
             |(entrance, outcome): &(&Entrance, VisitOutcome)| !verdict::proves(entrance, outcome);
         let doubted = Vec::from_iter(tried.iter().filter(|it| is_doubted(it)).map(|it| it.0));
         let inside = self.look_inside(&doubted).await;
-        if survey.is_none() && !doubted.is_empty() {
-            survey = self.survey().await;
-        }
+        let survey = match doubted.is_empty() {
+            true => None,
+            false => self.survey().await,
+        };
         let mut findings = BTreeMap::<&str, Finding>::new();
         for (entrance, outside) in &tried {
             let seen = Seen {
                 from: from(entrance),
                 outside,
                 inside: inside.get(&(entrance.visit.address.as_str(), entrance.visit.port)),
-                survey: survey.as_ref(),
+                survey,
             };
             let finding = verdict::of(self.record, entrance, &seen);
             if findings
@@ -218,7 +230,10 @@ impl<'a> Visitor<'a> {
         });
         let retried = self.visit(plain.collect()).await;
         for (at, outcome) in positions.into_iter().zip(retried) {
-            outcomes[at] = outcome.filter(|it| it.status != 0).or(outcomes[at].take());
+            // The first answer stands only if port 80 was tried and gave none.
+            if outcome.as_ref().is_none_or(|it| it.status != 0) {
+                outcomes[at] = outcome;
+            }
         }
     }
 
@@ -296,5 +311,31 @@ impl<'a> Visitor<'a> {
         };
         let outcome = self.visit(vec![(from, visit)]).await.pop()??;
         verdict::of_hostname(self.record, hostname, from, &outcome)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::{
+        apply_and_wait, cluster_record, kubeadm_cluster, kubeadm_nodes, sleep_secs, unformed,
+    };
+
+    #[tokio::test(start_paused = true)]
+    async fn a_survey_that_has_failed_is_not_repeated() {
+        let (world, _, engine) = unformed(&["n1", "n2"]);
+        let settings = "loadBalancer: {services: true}\n";
+        let file = kubeadm_cluster("v1.33.4", &kubeadm_nodes(1, 1), settings);
+        apply_and_wait(&engine, file).await;
+        sleep_secs(20).await;
+        world.state().refused.insert("survey-entrances");
+        let record = cluster_record(&engine);
+        let visitor = Visitor::new(&engine.shared, &record);
+        for _ in 0..2 {
+            assert!(visitor.survey().await.is_none());
+        }
+        let received = world.state().received.clone();
+        let surveys = received.iter().filter(|it| it.1 == "survey-entrances");
+        assert_eq!(surveys.count(), 1);
     }
 }

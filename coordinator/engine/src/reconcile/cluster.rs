@@ -246,7 +246,10 @@ async fn order_progressed(
     let order = view.pending.get(&progress.id);
     // The next round publishes it.
     if let Some(activity) = progress.activity {
-        if order.is_some_and(|it| it.on == node) {
+        if let Some(order) = order.filter(|it| it.on == node) {
+            // A control plane runs the drain of another node.
+            let is_drain = order.step == quorate_planner::model::StepKind::Drain;
+            let node = if is_drain { &order.subject } else { &order.on };
             let activities = &mut cx.reporter.activities;
             activities.record(node, progress.id, activity, view.now);
         }

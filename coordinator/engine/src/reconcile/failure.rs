@@ -7,7 +7,7 @@ use quorate_planner::model::{NodeName, Phase};
 use quorate_planner::round::Round;
 use quorate_proto::v1::{Code, Problem};
 use quorate_state::disclosure::has_application;
-use quorate_state::{ClusterRecord, OperationState};
+use quorate_state::{ClusterRecord, OperationKind, OperationState};
 use quorate_store::Store;
 use std::collections::BTreeSet;
 
@@ -47,18 +47,16 @@ pub async fn fail(
     failure: FailureCause<'_>,
 ) -> Result<(), Problem> {
     let mut record = ClusterRecord::clone(&view.record);
-    let mut hint = None;
+    let mut cordoned = Vec::new();
     record
         .active
         .retain(|it| match operations::of(it).on_failure(view) {
             OnFailure::Keep => true,
             OnFailure::Discard => false,
-            OnFailure::DiscardAndUncordon(node) => {
-                record.update.cordons.nodes.insert(node.0);
-                false
-            }
-            OnFailure::DiscardWithHint(text) => {
-                hint = Some(text);
+            OnFailure::DiscardWithCordons(cordons) => {
+                let lifted = cordons.lifted.into_iter().map(|node| node.0);
+                record.update.cordons.nodes.extend(lifted);
+                cordoned.extend(cordons.kept.into_iter().map(|node| node.0));
                 false
             }
         });
@@ -76,8 +74,8 @@ pub async fn fail(
     if !problem_nodes.is_empty() {
         problem.r#where = problem_nodes.join(", ");
     }
-    if let Some(hint) = hint {
-        problem.next = format!("{hint}\n{}", problem.next);
+    if !cordoned.is_empty() {
+        problem.next = format!("{}\n{}", how_to_uncordon(&cordoned), problem.next);
     }
     let Some(mut operation) = completion::ended(cx, view, state) else {
         return Ok(());
@@ -85,6 +83,15 @@ pub async fn fail(
     operation.problem = Some(problem);
     operation.problem_nodes = problem_nodes;
     completion::store(cx, view, record, operation).await
+}
+
+fn how_to_uncordon(nodes: &[String]) -> String {
+    let (names, arguments) = (nodes.join(", "), nodes.join(" "));
+    let stay = match nodes {
+        [_] => "stays cordoned, and gets",
+        _ => "stay cordoned, and get",
+    };
+    format!("{names} {stay} no new pods; to undo that: quorate node uncordon {arguments}")
 }
 
 /// The error that names the failed nodes and their causes.
@@ -127,10 +134,15 @@ pub fn stalled(waits: impl ExactSizeIterator<Item = String>) -> Problem {
 
 /// The error for a cancelled operation, with the steps that it left unfinished.
 fn cancelled(view: &View, after: &ClusterRecord, caller: &str) -> Problem {
+    const KEPT: &str = "finished steps are kept, and are not repeated if you run the command again";
+    let joins = [OperationKind::Apply, OperationKind::NodeJoin];
+    let may_join = (view.operation.iter()).any(|it| joins.contains(&it.kind));
     let next = match conflict_after(after) {
         Some(problem) => problem.next,
-        None => "finished steps are kept, and are not repeated if you run the command again\nto remove a node that should no longer join: quorate node remove NAME"
-            .to_owned(),
+        None if may_join => {
+            format!("{KEPT}\nto remove a node that should no longer join: quorate node remove NAME")
+        }
+        None => KEPT.to_owned(),
     };
     let stopped = view.facts.failures.iter().filter(|it| it.permanent);
     let stopped = stopped.map(|it| {

@@ -140,3 +140,30 @@ async fn only_an_admins_replacement_gets_a_coordinators_machine_that_enrolls_lat
         assert_eq!(enroll("with the key").is_ok(), is_allowed, "{caller}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_restore_brings_the_notifications_unless_it_is_a_rehearsal_or_there_are_some() {
+    for (rehearsal, own, expected) in [
+        (false, None, Some("lost")),
+        (true, None, None),
+        (false, Some("own"), Some("own")),
+    ] {
+        let (_world, store, engine) = unformed(&THREE);
+        if let Some(settings) = own {
+            store.put(Key::notifications(), &settings).await.unwrap();
+        }
+        let request = PlanRequest {
+            restore: Some(Restore {
+                cluster_id: SNAPSHOT.into(),
+                snapshot: SNAPSHOT.into(),
+                notifications: r#""lost""#.into(),
+                rehearsal,
+                ..Restore::default()
+            }),
+            ..plan_request(file_of(THREE))
+        };
+        accepted(submit(&engine, WHO, request)).await;
+        let stored = store.read::<String>(&Key::notifications()).unwrap();
+        assert_eq!(stored.as_deref(), expected);
+    }
+}

@@ -1,7 +1,7 @@
 //! Correcting a cluster file before the bootstrap, and forgetting a cluster.
 
 use super::*;
-use quorate_proto::v1::ApplyResponse;
+use quorate_proto::v1::{ApplyResponse, Installation};
 
 /// Applies a file whose preflight check fails on n2 three times.
 async fn failed_preflight() -> (Arc<World>, Arc<Engine>) {
@@ -85,6 +85,19 @@ async fn forgetting_without_a_reset_leaves_the_machines_running() {
     forgotten(&engine, false).await;
     assert_eq!(resets(&world), Vec::<String>::new());
     assert!(world.state().nodes["n1"].etcd.runs());
+}
+
+/// A later uninstallation would continue from that record, and so reset the machines.
+#[tokio::test(start_paused = true)]
+async fn only_a_forget_without_a_reset_drops_an_abandoned_uninstallation() {
+    for reset in [false, true] {
+        let (_world, _, engine) = three_members().await;
+        let store = &engine.shared.store;
+        let begun = Installation::default();
+        store.put(Key::uninstallation(), &begun).await.unwrap();
+        forgotten(&engine, reset).await;
+        assert_eq!(store.revision_of(&Key::uninstallation()).is_some(), reset);
+    }
 }
 
 /// A failed reset fails the operation. Other requests are refused until the forget is repeated, with or without a reset.

@@ -55,6 +55,17 @@ async fn the_agent_accepts_the_paths_that_the_planner_chooses() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_list_does_not_wait_long_for_a_cluster_that_is_down() {
+    let (world, _, engine) = bootstrap(World::new(&TWO), kubeadm_file(1, STORAGE)).await;
+    set_alive(&world, &TWO, false);
+    sleep_secs(60).await;
+    let start = tokio::time::Instant::now();
+    let listed = accepted(engine.list_volumes(WHO, ListVolumesRequest::default())).await;
+    assert_eq!(listed.unknown.len(), 1);
+    assert!(start.elapsed().as_secs() < 3);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_forgotten_cluster_loses_its_volumes_only_on_request() {
     use quorate_proto::v1::order::Action;
     for (delete_volumes, promise) in [(false, "the volumes stay"), (true, "are deleted with")] {

@@ -1,6 +1,7 @@
 //! One setting, and how its value becomes text and back.
 
 use super::schema::{Shape, entries, list};
+use crate::path::ValuePath;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
@@ -25,7 +26,7 @@ pub enum Kind {
 
 #[derive(Clone, Debug)]
 pub struct Field {
-    pub path: Vec<String>,
+    pub path: ValuePath,
     /// The titles of the mappings around it.
     pub group: String,
     pub title: String,
@@ -34,6 +35,8 @@ pub struct Field {
     /// The chart has no default that the schema accepts.
     pub required: bool,
     pub secret: bool,
+    /// quorate generates it when the chart is installed, unless the customer gives it.
+    pub generated: bool,
     pub default: Value,
     /// A default that only the schema has. Helm ignores it, so it counts only as an answer.
     pub suggested: Value,
@@ -112,12 +115,12 @@ fn choices(shape: &Shape<'_>) -> Vec<(Value, String)> {
 
 impl Field {
     pub fn name(&self) -> String {
-        self.path.join(".")
+        self.path.dotted()
     }
 
     /// Its value among `values`, or null.
     pub fn within<'a>(&self, values: &'a Value) -> &'a Value {
-        self.path.iter().fold(values, |value, key| &value[key])
+        self.path.get(values)
     }
 
     pub fn text(&self, value: &Value) -> String {
@@ -181,14 +184,7 @@ impl Field {
     }
 
     pub fn set(&self, value: Value, patch: &mut Value) {
-        let mut place = patch;
-        for key in &self.path {
-            if !place.is_object() {
-                *place = json!({});
-            }
-            place = &mut place[key];
-        }
-        *place = value;
+        self.path.keys().set(patch, &Value::Null, value);
     }
 }
 

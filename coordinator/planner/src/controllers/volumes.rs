@@ -59,8 +59,8 @@ pub fn precede_addons(cx: Inputs<'_>) -> bool {
     match volumes.listing.known() {
         None => wanted.has_class || wanted.is_restoring,
         Some(listing) => {
-            (wanted.has_class && listing.class == LocalClass::Absent)
-                || (wanted.is_restoring && releases(cx).is_some())
+            let is_due = listing.class == LocalClass::Absent || listing.class_predates_growth;
+            (wanted.has_class && is_due) || (wanted.is_restoring && releases(cx).is_some())
         }
     }
 }
@@ -127,14 +127,18 @@ fn claim_changes(cx: Inputs<'_>, listing: &Listing) -> Option<Vec<ClaimChange>> 
         _ if !cx.desired.volumes.has_class => None,
         (LocalClass::Absent, false) => Some(LocalClass::Default),
         (LocalClass::Absent | LocalClass::Default, true) => Some(LocalClass::Present),
-        (LocalClass::Present, _) | (LocalClass::Default, false) => None,
+        (LocalClass::Present, _) | (LocalClass::Default, false) => {
+            listing.class_predates_growth.then_some(listing.class)
+        }
     };
     let class = class.map(ClaimChange::SetClass).into_iter();
     let new = scheduled(cx).filter_map(|claim| provision(cx, claim));
     let gone = listing.claims.iter().filter(|claim| is_gone(cx, claim));
+    let grown = listing.claims.iter().filter(|claim| is_to_grow(claim));
     bounded(
         class
             .chain(new)
+            .chain(grown.cloned().map(ClaimChange::Grow))
             .chain(gone.cloned().map(ClaimChange::Forget)),
     )
 }
@@ -153,6 +157,14 @@ fn provision(cx: Inputs<'_>, claim: &Claim) -> Option<ClaimChange> {
         true => Some(ClaimChange::Reschedule(claim.clone())),
         false => is_made.then(|| ClaimChange::Provision(claim.clone(), place)),
     }
+}
+
+/// A held claim grows once it has a volume again. Other volumes are left to their own provisioners.
+fn is_to_grow(claim: &Claim) -> bool {
+    claim.awaits_growth
+        && claim.phase == ClaimPhase::Bound
+        && claim.source == VolumeSource::Own
+        && claim.hold.is_none()
 }
 
 /// Whether only the volume's object is left of a deleted claim.

@@ -1,6 +1,7 @@
 //! Links each failure to its cause, and puts the causes first.
 
 use super::finding::{Finding, Id};
+use quorate_proto::entrances::LINK;
 use quorate_proto::part::Part;
 use quorate_proto::v1::{CheckName, Code, Reason, Severity};
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,6 +25,8 @@ fn part(finding: &Finding) -> Part {
         _ if has(&[Code::CertificatesEnded]) => Part::Host,
         _ if has(&[Code::AddonMissing, Code::ObjectMissing, Code::PodRefused]) => Part::Objects,
         _ if has(&[Code::PodNetworkMissing]) => Part::NetworkPlugin,
+        _ if has(&[Code::BackupOverdue, Code::SnapshotOverdue]) => Part::Backups,
+        _ if *kind == CheckName::Entrance && object == LINK => Part::Link,
         Part::Quorum if finding.severity == Severity::Warning => Part::Voters,
         Part::Node if finding.reason == Some(Reason::NetworkPluginMissing) => Part::NetworkPlugin,
         Part::PodStart if node.is_none() => Part::Scheduling,

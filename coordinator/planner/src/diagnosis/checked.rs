@@ -1,8 +1,20 @@
 //! What probes have found in a cluster. Reports do not show it, so it counts until it is probed again.
 
+use quorate_proto::entrances::LINK;
 use quorate_proto::v1::{CheckLine, CheckName, Code, Finding, Reason, Severity};
 use quorate_text::names::is_listed;
 use std::collections::{BTreeMap, BTreeSet};
+
+/// The subject of the finding `Entrance` that stands for all hosts of Ingresses when they could not be listed.
+pub const UNLISTED_HOSTS: &str = "ingresses";
+/// The ways in which the visit of a host fails.
+const FAILED_VISITS: [Code; 5] = [
+    Code::EntranceFailing,
+    Code::EntranceNoPods,
+    Code::EntranceNoRoute,
+    Code::EntranceNodePort,
+    Code::EntranceUnreachable,
+];
 
 #[derive(Clone, Default, serde::Serialize, serde::Deserialize)]
 #[serde(default)]
@@ -14,6 +26,9 @@ pub struct Checked {
     pub fresh: usize,
     /// The reports of stuck pods on nodes where a trial pod has started since. Those pods have a fault of their own.
     pub refuted: BTreeSet<String>,
+    /// The hosts of Ingresses that failed when they were last tried. They are only warnings, so only a trial that leaves them out shows them.
+    #[serde(skip)]
+    pub failed_hosts: Vec<CheckLine>,
     /// A task is repeating the failed checks.
     #[serde(skip)]
     pub is_followed: bool,
@@ -53,6 +68,7 @@ impl Checked {
         self.fresh = failures(lines).len();
         lines.append(&mut self.trial);
         self.trial = failures(lines);
+        self.record_hosts(lines, ignored);
         let stuck = seen_on_nodes
             .iter()
             .filter(|it| it.name == CheckName::PodStart && it.severity() == Severity::Fatal);
@@ -63,11 +79,25 @@ impl Checked {
 
     /// Makes the trial's lines say, once each, that they are from an earlier trial.
     pub fn age_trial(&mut self) {
-        let fresh = self.trial.iter_mut().take(self.fresh);
-        for problem in fresh.filter_map(|line| line.finding.as_mut()?.problem.as_mut()) {
-            problem.what.push_str(" (in an earlier trial)");
-        }
+        self.trial.iter_mut().take(self.fresh).for_each(age);
         self.fresh = 0;
+    }
+
+    /// Remembers the hosts that have failed, and adds to `lines` the earlier failures of those that were not tried.
+    fn record_hosts(&mut self, lines: &mut Vec<CheckLine>, ignored: &[String]) {
+        let mut fresh = Vec::from_iter(lines.iter().filter(|it| is_failed_host(it)).cloned());
+        fresh.iter_mut().for_each(age);
+        let named = lines.iter().filter_map(|it| Some((entrance(it)?, it)));
+        let entrances: BTreeMap<&str, &CheckLine> = named.collect();
+        self.failed_hosts.retain(|failure| {
+            let own = entrance(failure).and_then(|host| entrances.get(host));
+            let line = own.or(entrances.get(UNLISTED_HOSTS));
+            let is_ignored = is_listed(ignored, CheckName::Entrance)
+                || (failure.finding.iter()).any(|it| is_listed(ignored, &it.name));
+            !is_ignored && line.is_some_and(|it| it.has_code(&[Code::Untried]))
+        });
+        lines.extend_from_slice(&self.failed_hosts);
+        self.failed_hosts.append(&mut fresh);
     }
 
     fn retain_trial(&mut self, keeps: impl Fn(&CheckLine) -> bool) {
@@ -75,6 +105,22 @@ impl Checked {
         self.fresh = fresh.filter(|&line| keeps(line)).count();
         self.trial.retain(keeps);
     }
+}
+
+fn age(line: &mut CheckLine) {
+    if let Some(problem) = line.finding.as_mut().and_then(|it| it.problem.as_mut()) {
+        problem.what.push_str(" (in an earlier trial)");
+    }
+}
+
+/// The port, the host or the link that the line is about.
+fn entrance(line: &CheckLine) -> Option<&str> {
+    line.finding.as_ref()?.subject(CheckName::Entrance)
+}
+
+fn is_failed_host(line: &CheckLine) -> bool {
+    let is_host = entrance(line).is_some_and(|it| it != LINK && it.parse::<u16>().is_err());
+    is_host && line.severity() == Severity::Warning && line.has_code(&FAILED_VISITS)
 }
 
 fn failures(lines: &[CheckLine]) -> Vec<CheckLine> {
@@ -167,6 +213,39 @@ mod tests {
         ] {
             assert_eq!(stands(&failed("w1"), &trial, &[]), expected, "{trial:?}");
             assert!(!stands(&failed("w1"), &trial, &["podnetwork".into()]));
+        }
+    }
+
+    #[test]
+    fn the_failure_of_a_host_is_shown_until_the_host_is_tried_or_gone() {
+        let line = |subject: &str, severity: Severity, code: Code| {
+            let problem = Some(Problem::new(code, subject));
+            let finding = Finding::new(CheckName::Entrance.of(subject), severity, problem);
+            CheckLine::new(Category::Cluster, "c", finding)
+        };
+        let failed = |subject: &str| line(subject, Severity::Warning, Code::EntranceNoPods);
+        let skipped = |subject: &str| line(subject, Severity::Ignored, Code::Untried);
+        let passed = line("a.test", Severity::Ok, Code::Ok);
+        let unlisted = skipped(UNLISTED_HOSTS);
+        let ignoring = vec!["entrance-a.test".to_owned()];
+        for (trial, ignored, is_shown) in [
+            (vec![unlisted.clone()], vec![], true),
+            (vec![skipped("a.test")], vec![], true),
+            (vec![passed, unlisted.clone()], vec![], false),
+            (vec![unlisted], ignoring, false),
+            (vec![skipped("b.test")], vec![], false),
+        ] {
+            let mut checked = Checked::default();
+            checked.record_trial(&mut vec![failed("a.test"), failed("8080")], &[], &[]);
+            for _ in 0..2 {
+                let mut lines = trial.clone();
+                checked.record_trial(&mut lines, &ignored, &[]);
+                let added = lines[trial.len()..].iter().filter_map(CheckLine::problem);
+                let added = added.map(|problem| problem.what.as_str());
+                let expected = is_shown.then_some("a.test (in an earlier trial)");
+                assert!(added.eq(expected), "{lines:?}");
+                assert_eq!(checked.lines().count(), 0);
+            }
         }
     }
 }

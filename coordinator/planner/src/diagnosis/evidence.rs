@@ -17,6 +17,7 @@ pub struct Evidence<'a> {
     pub cluster: &'a str,
     /// The cluster file's `ignorePreflightErrors`.
     pub ignored: &'a [String],
+    pub kubeadm_documents: &'a [String],
     /// The health of a cluster that is not expected to work, such as one that is forming or stopped.
     pub stage: Option<Health>,
     /// Whether the endpoint is the virtual IP, or resolves to it.
@@ -32,6 +33,8 @@ pub struct Evidence<'a> {
     pub balancers: &'a [LoadBalancerStatus],
     pub references: Vec<EndpointRefStatus>,
     pub https: Option<HttpsStatus>,
+    /// When the licence of the cluster's application expires, if it does.
+    pub licence_expires_unix: Option<i64>,
     /// What the agents have judged of Kubernetes' components, and the coordinator's stores of volumes, backups and settings.
     pub verdicts: Vec<CheckLine>,
     pub checked: &'a Checked,

@@ -1,7 +1,7 @@
 //! What must be true of each node.
 
 use super::evidence::{Evidence, OtherVersion};
-use super::finding;
+use super::{disk, finding};
 use crate::coordinators::agents::AgentWait;
 use crate::health;
 use crate::model::{DesiredNode, Inputs, NodeName, Phase, StepKind};
@@ -52,6 +52,11 @@ fn of_node(evidence: &Evidence<'_>, node: &DesiredNode, should_serve: bool) -> V
     if known.connected {
         findings.push(settled(evidence, node, has_joined));
     }
+    let host = evidence.reports.get(name).and_then(|it| it.host.as_ref());
+    let kubelet = desired
+        .has_kubelet(node)
+        .then_some(evidence.kubeadm_documents);
+    findings.extend(host.and_then(|host| disk::filling(name, host, kubelet)));
     if has_joined && desired.has_kubelet(node) {
         let holds = known.kubelet_healthy.is(&true);
         findings.push(condition(CheckName::Kubelet, holds, || {
@@ -142,7 +147,7 @@ fn settled(evidence: &Evidence<'_>, node: &DesiredNode, has_joined: bool) -> Fin
     {
         return passed(CheckName::Join);
     }
-    let what = "the node is not yet as the cluster file describes it";
+    let what = "the node has not reached its desired state yet";
     Problem::new(Code::JoinUnfinished, what)
         .because(progress.map_or("", |it| &it.detail))
         .next(format!("quorate logs {name}"))

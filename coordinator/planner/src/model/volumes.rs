@@ -22,6 +22,8 @@ pub struct Listing {
     pub class: LocalClass,
     /// Another storage class is a default.
     pub has_other_default: bool,
+    /// quorate's class does not say whether its claims can be enlarged.
+    pub class_predates_growth: bool,
 }
 
 /// The state of the storage class that quorate creates.
@@ -50,6 +52,10 @@ pub struct Claim {
     pub hold: Option<Hold>,
     pub storage_class: String,
     pub requested_bytes: u64,
+    /// It asks for more than the capacity that it or its volume states.
+    pub awaits_growth: bool,
+    /// Its access modes are meant for pods on several nodes.
+    pub is_shared: bool,
     /// Why quorate's class cannot serve it.
     pub refusal: Option<String>,
     /// What an agent needs besides these fields to create the claim again.
@@ -180,6 +186,8 @@ pub enum ClaimChange {
     Provision(Claim, Place),
     /// Lets the scheduler choose another node.
     Reschedule(Claim),
+    /// Gives the claim and its volume the requested size.
+    Grow(Claim),
     /// Deletes the volume of a deleted claim.
     Forget(Claim),
 }

@@ -12,9 +12,9 @@ use super::{Operation, Planned};
 use crate::health::{self, serves};
 use crate::model::MaintenanceStage::{Drained, Patched, Pending, Rebooting, Uncordoned};
 use crate::model::{
-    Advance, Decision, DesiredNode, DesiredState, Facts, Inputs, MaintainedNode, Maintenance,
-    MaintenanceStage, NodeMaintenance, NodeName, PendingPatch, Step, StepKind, StoragePurpose,
-    WaitReason,
+    Advance, Decision, DesiredNode, DesiredState, Facts, Inputs, LeftCordons, MaintainedNode,
+    Maintenance, MaintenanceStage, NodeMaintenance, NodeName, PendingPatch, Step, StepKind,
+    StoragePurpose, WaitReason,
 };
 use crate::progress::Progress;
 use crate::rollout::{self, Backend, Batch, NodeState, Rollout, attempt};
@@ -122,6 +122,41 @@ pub fn refused_after_drain<'a>(
         && maintenance.is_away(node)
         && maintenance.node(node)?.stage < Rebooting;
     waits.then_some((node, reason))
+}
+
+/// Whether Kubernetes finds the node ready, and its agent does not contradict that. A report may be awaited after a step.
+pub fn can_take_pods(facts: &Facts, node: &NodeName) -> bool {
+    let known = facts.node(node);
+    known.connected && known.node_ready.is(&true) && !known.kubelet_healthy.is(&false)
+}
+
+/// What becomes of the cordons if the maintenance ends now. A reboot or a patch returns its healthy nodes to service.
+pub fn left_cordons(maintenance: &NodeMaintenance, cx: Inputs<'_>) -> LeftCordons {
+    let Inputs { facts, desired, .. } = cx;
+    let mut cordons = LeftCordons::default();
+    for node in maintenance.current() {
+        let name = &node.name;
+        let may_reboot = maintenance.action.may_reboot();
+        let is_drained = |it: &DesiredNode| !may_reboot || is_drained_for_reboot(desired, it);
+        // A drain that fails by itself undoes its cordon, but a cancelled one does not.
+        let is_cancelled = (facts.failure(StepKind::Drain, name)).is_some_and(|it| it.permanent);
+        let is_cordoned = is_cancelled || (Drained..Uncordoned).contains(&node.stage);
+        if !is_cordoned || !desired.node(name).is_some_and(is_drained) {
+            continue;
+        }
+        let is_on_old_boot = facts
+            .node(name)
+            .boot_id
+            .known()
+            .is_none_or(|it| *it == node.boot_id);
+        let may_go_down = (node.stage == Rebooting && is_on_old_boot)
+            || facts.is_running_any(&[StepKind::InstallPatches, StepKind::Reboot], name);
+        match may_reboot && !may_go_down && can_take_pods(facts, name) {
+            true => cordons.lifted.push(name.clone()),
+            false => cordons.kept.push(name.clone()),
+        }
+    }
+    cordons
 }
 
 /// Whether the node has pods to move, and a control plane besides itself to move them.

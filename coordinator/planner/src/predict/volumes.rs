@@ -44,7 +44,11 @@ pub fn change_claims(volumes: &mut VolumeFacts, changes: &[ClaimChange]) {
     };
     for change in changes {
         match change {
-            ClaimChange::SetClass(class) => listing.class = *class,
+            ClaimChange::SetClass(class) => {
+                listing.class = *class;
+                listing.class_predates_growth = false;
+            }
+            ClaimChange::Grow(claim) => edit(listing, claim, |it| it.awaits_growth = false),
             ClaimChange::Provision(claim, place) => edit(listing, claim, |it| point(it, place)),
             ClaimChange::Reschedule(claim) => {
                 edit(listing, claim, |it| it.phase = ClaimPhase::Unbound)

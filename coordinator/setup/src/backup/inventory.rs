@@ -22,6 +22,8 @@ pub struct Inventory {
     pub key_rotation: String,
     /// Secret. The HTTPS certificate that quorate has issued, with its CA, in JSON. It is empty if there is none.
     pub issued_certificate: String,
+    /// Secret. The settings of the notifications, in JSON. It is empty if there are none.
+    pub notifications: String,
     pub artifacts: Vec<ArtifactRef>,
 }
 
@@ -45,7 +47,10 @@ impl Inventory {
         let issued = record
             .issued
             .map(|issued| serde_json::json!(issued).to_string());
+        let notifications =
+            records.read::<serde_json::Value>(&quorate_store::Key::notifications())?;
         Ok(Inventory {
+            notifications: notifications.map(|it| it.to_string()).unwrap_or_default(),
             spec: record.spec,
             key_rotation: rotation.unwrap_or_default(),
             issued_certificate: issued.unwrap_or_default(),
@@ -140,6 +145,7 @@ mod tests {
             .map(program)
             .to_vec();
         let lacking = Inventory {
+            notifications: String::new(),
             spec,
             key_rotation: String::new(),
             issued_certificate: String::new(),

@@ -11,6 +11,9 @@ use quorate_spec::backups::Location;
 use std::io::{self, ErrorKind, Read, Write};
 use std::ops::Range;
 
+/// Each read from a bucket waits for a round trip, and a site may have hundreds of restore points.
+const BUCKET_READERS: usize = 16;
+
 pub struct Storage {
     location: String,
     backend: Backend,
@@ -61,6 +64,14 @@ impl Storage {
 
     pub fn url(&self, name: &str) -> String {
         format!("{}/{name}", self.location.trim_end_matches('/'))
+    }
+
+    /// How many small files are best read at the same time. A directory has one reader, because each call on a hung mount leaves a thread.
+    pub fn readers(&self) -> usize {
+        match self.backend {
+            Backend::Folder(_) => 1,
+            Backend::Bucket(_) => BUCKET_READERS,
+        }
     }
 
     /// The names of the files and directories in `folder`, which is empty or ends in a slash.

@@ -1,8 +1,8 @@
 //! Fields of the cluster file that can be written in more than one form.
 
-use super::{Addon, Switch, Taint};
+use super::{Addon, Controller, Ingress, Switch, Taint};
 use quorate_proto::kubeadm::security::Security;
-use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
+use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer, StrDeserializer};
 use serde::de::{Error, IntoDeserializer, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
@@ -96,6 +96,36 @@ impl<'de, T: Deserialize<'de>> Deserialize<'de> for Switch<T> {
 
         from.deserialize_any(Forms(PhantomData))
     }
+}
+
+/// The name of a controller, or a map of settings.
+pub fn ingress<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Ingress>, D::Error> {
+    struct Forms;
+
+    impl<'de> Visitor<'de> for Forms {
+        type Value = Option<Ingress>;
+
+        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            f.write_str("traefik, none, or a map of Traefik's settings")
+        }
+
+        fn visit_str<E: Error>(self, name: &str) -> Result<Self::Value, E> {
+            Ok(Some(Ingress {
+                controller: Controller::deserialize(StrDeserializer::<E>::new(name))?,
+                ..Ingress::default()
+            }))
+        }
+
+        fn visit_unit<E: Error>(self) -> Result<Self::Value, E> {
+            Ok(None)
+        }
+
+        fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<Self::Value, A::Error> {
+            Ingress::deserialize(MapAccessDeserializer::new(map)).map(Some)
+        }
+    }
+
+    from.deserialize_any(Forms)
 }
 
 /// A label without a value, such as `node-role.kubernetes.io/worker:`, has the empty value.

@@ -47,7 +47,19 @@ fn proxy(section: &file::Proxy) -> Result<Proxy, FieldError> {
         return Err(("proxy", "it needs http, https or both".to_owned()));
     }
     let entries = section.no_proxy.iter().flat_map(|it| it.split(','));
-    // apt knows no wildcard, and a leading dot means the same.
+    let no_proxy = listed_exceptions(entries).map_err(|what| ("proxy.noProxy", what))?;
+    Ok(Proxy {
+        http,
+        https,
+        no_proxy,
+    })
+}
+
+/// Checks the exceptions from a proxy that a user has listed.
+pub fn listed_exceptions<'a>(
+    entries: impl Iterator<Item = &'a str>,
+) -> Result<Vec<String>, String> {
+    // Most programs know no wildcard, and a leading dot means the same.
     let entries = entries.map(|it| it.trim().replace("*.", "."));
     let no_proxy: Vec<String> = entries.filter(|it| !it.is_empty()).collect();
     let is_valid = |it: &str| {
@@ -55,15 +67,10 @@ fn proxy(section: &file::Proxy) -> Result<Proxy, FieldError> {
             .all(|b| b.is_ascii_alphanumeric() || b".-_:/[]".contains(&b))
     };
     match no_proxy.iter().find(|it| !is_valid(it)) {
-        Some(it) => Err((
-            "proxy.noProxy",
-            format!("{it:?} is not a host, a domain, an address or a subnet"),
+        Some(it) => Err(format!(
+            "{it:?} is not a host, a domain, an address or a subnet"
         )),
-        None => Ok(Proxy {
-            http,
-            https,
-            no_proxy,
-        }),
+        None => Ok(no_proxy),
     }
 }
 

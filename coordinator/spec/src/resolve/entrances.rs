@@ -6,7 +6,8 @@ mod tests;
 use super::{Resolver, Spec, SpecNode};
 use crate::file::Role;
 use crate::https::Https;
-use crate::traefik::{self, Layout, redirect};
+use crate::traefik::settings::Settings;
+use crate::traefik::{self, Layout, redirect, version};
 use quorate_planner::model::{PodNetworkSources, Publishing};
 use quorate_proto::entrances::{TRAEFIK, TRAEFIK_CRDS, TRAEFIK_PORTS};
 use quorate_proto::v1::Manifest;
@@ -48,6 +49,7 @@ impl Resolver<'_> {
         nodes: &[SpecNode],
         pod_subnet: &str,
         https: Option<&Https>,
+        settings: &Settings,
     ) -> Vec<Manifest> {
         let is_reserved = |name: &str| name == TRAEFIK_CRDS || name == TRAEFIK;
         if !self.file.has_traefik() {
@@ -61,7 +63,7 @@ impl Resolver<'_> {
             );
         }
         let layout = Layout::new(nodes.iter().map(|node| &node.config), pod_subnet, None);
-        traefik::around(addons, &layout, https)
+        traefik::around(addons, &layout, https, settings)
     }
 }
 
@@ -82,8 +84,30 @@ impl Spec {
         manifests
     }
 
+    pub fn traefik_image(&self) -> Option<&str> {
+        let traefik = self.manifests.last().filter(|_| self.has_traefik)?;
+        version::image_in(&traefik.yaml)
+    }
+
+    /// Replaces the pinned image of a file that names no version with [the implied one](version::implied). A version that the file no
+    /// longer names is not kept, because it may be a mistake.
+    pub fn choose_traefik_image(&mut self, old: Option<&Spec>, in_artifacts: &[&str]) {
+        if self.ingress.version.is_some() || self.traefik_image() != Some(version::PINNED) {
+            return;
+        }
+        let old = old.filter(|old| old.ingress.version.is_none());
+        let image = version::implied(in_artifacts, old.and_then(Spec::traefik_image));
+        if let Some(traefik) = self.manifests.last_mut() {
+            traefik.yaml = traefik.yaml.replacen(version::PINNED, image, 1);
+        }
+        self.images
+            .retain(|it| it != version::PINNED && it != image);
+        self.images.push(image.to_owned());
+        self.images.sort();
+    }
+
     /// Keeps the stored add-on of Traefik unless there is a reason to apply it again. Its layout has followed the nodes that joined or left
-    /// since the last apply, and one that was stored without the redirect may wait for it.
+    /// since the last apply, and one that was stored without the redirect may wait for it. The higher requests alone replace no pod.
     pub fn keep_traefik_of(&mut self, old: &Spec) {
         let may_wait = !self.begins_redirect(old);
         let Some((new, stored)) = self.manifests.last_mut().zip(old.manifests.last()) else {
@@ -92,10 +116,15 @@ impl Spec {
         let Some(layout) = old.traefik_layout(None) else {
             return;
         };
-        let running = layout.rewrite(&stored.yaml);
-        let added = new.yaml.strip_prefix(&running);
-        let redirect = redirect::objects(self.https.as_ref());
-        if added == Some("") || (may_wait && added == Some(redirect.as_str())) {
+        let redirect = redirect::objects(self.https.as_ref(), &self.ingress);
+        if may_wait
+            && !redirect::has_objects(&stored.yaml)
+            && let Some(without) = new.yaml.strip_suffix(&redirect)
+        {
+            new.yaml = without.to_owned();
+        }
+        let present = layout.rewrite(&stored.yaml);
+        if new.yaml == present || traefik::with_earlier_requests(&new.yaml) == present {
             new.yaml.clone_from(&stored.yaml);
         }
     }

@@ -64,7 +64,7 @@ fn good() -> Value {
 }
 
 fn attachments() -> BTreeMap<String, String> {
-    let names = ["key.asc", "cni.yaml", "Release.key"];
+    let names = ["key.asc", "cni.yaml"];
     names.map(|name| (name.to_owned(), String::new())).into()
 }
 
@@ -363,7 +363,7 @@ fn traefik_is_applied_for_the_present_nodes() {
         ..NodeConfig::default()
     });
     let earlier = crate::traefik::Layout::new(nodes.iter(), "", None);
-    stored.manifests = crate::traefik::around(Vec::new(), &earlier, None);
+    stored.manifests = crate::traefik::around(Vec::new(), &earlier, None, &present.ingress);
     assert_ne!(stored.manifests, present.manifests);
     assert_eq!(stored.manifests_to_apply(None), present.manifests);
 }

@@ -1,5 +1,6 @@
 //! The objects with which Traefik sends the visitors of the host name from port 80 to HTTPS (pure).
 
+use super::settings::Settings;
 use crate::https::Https;
 use quorate_proto::entrances::TRAEFIK;
 use serde_json::json;
@@ -9,6 +10,8 @@ const NAME: &str = "quorate-https";
 const NO_HOST: &str = "no-redirect.invalid";
 /// The highest priority that Traefik leaves to users on a 32-bit machine. An Ingress's is by default the length of its rule.
 const PRIORITY: i32 = i32::MAX - 1000;
+/// Leaves out the visitors who have reached a trusted proxy over TLS. Traefik removes that header from the requests of anyone else.
+const UNLESS_ENCRYPTED: &str = " && !HeaderRegexp(`X-Forwarded-Proto`, `(?i)^(https|wss)`)";
 
 /// The host name that is to be redirected.
 pub fn host(https: Option<&Https>) -> Option<&str> {
@@ -17,7 +20,11 @@ pub fn host(https: Option<&Https>) -> Option<&str> {
 }
 
 /// The redirect is temporary, because browsers would remember a permanent one after it has been turned off.
-pub fn objects(https: Option<&Https>) -> String {
+pub fn objects(https: Option<&Https>, settings: &Settings) -> String {
+    let mut rule = rule(host(https).unwrap_or(NO_HOST));
+    if !settings.trusted_proxies.is_empty() {
+        rule += UNLESS_ENCRYPTED;
+    }
     let middleware = json!({
         "apiVersion": "traefik.io/v1alpha1",
         "kind": "Middleware",
@@ -32,7 +39,7 @@ pub fn objects(https: Option<&Https>) -> String {
             "entryPoints": ["web"],
             "routes": [{
                 "kind": "Rule",
-                "match": rule(host(https).unwrap_or(NO_HOST)),
+                "match": rule,
                 "priority": PRIORITY,
                 "middlewares": [{"name": NAME}],
                 "services": [{"kind": "TraefikService", "name": "noop@internal"}],
@@ -40,6 +47,11 @@ pub fn objects(https: Option<&Https>) -> String {
         },
     });
     format!("---\n{middleware}\n---\n{route}\n")
+}
+
+/// Whether the text of Traefik's add-on has these objects at all. Releases up to 0.5.0 have stored it without them.
+pub fn has_objects(objects: &str) -> bool {
+    objects.contains(&json!(NAME).to_string())
 }
 
 /// Whether the text of Traefik's add-on redirects this host name.

@@ -14,8 +14,8 @@ rules:
   - {apiGroups: [""], resources: [configmaps, namespaces, nodes, secrets, services], verbs: [get, list, watch]}
   - {apiGroups: [discovery.k8s.io], resources: [endpointslices], verbs: [get, list, watch]}
   - {apiGroups: [networking.k8s.io], resources: [ingressclasses, ingresses], verbs: [get, list, watch]}
-  - {apiGroups: [networking.k8s.io], resources: [ingresses/status], verbs: [update]}
-  - {apiGroups: [traefik.io], resources: ["*"], verbs: [get, list, watch]}
+  - {apiGroups: [networking.k8s.io$GATEWAY_GROUP$], resources: [ingresses/status$GATEWAY_STATUS$], verbs: [update]}
+  - {apiGroups: [traefik.io$GATEWAY_GROUP$], resources: ["*"], verbs: [get, list, watch]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
@@ -185,7 +185,7 @@ spec:
           # Until then, the load balancers may still send it connections.
           lifecycle: {preStop: {sleep: {seconds: 6}}}
           # On a busy node, the request is also its share of the CPUs.
-          resources: {requests: {cpu: 100m, memory: 64Mi}}
+          resources: {requests: $REQUESTS$}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

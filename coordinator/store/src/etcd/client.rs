@@ -1,6 +1,7 @@
 //! Calls whichever member answers. A call that times out may still take effect, so every call must be safe to repeat.
 
 use arc_swap::ArcSwap;
+use futures::stream::{FuturesUnordered, StreamExt};
 use hyper_util::rt::TokioIo;
 use quorate_pki::{TlsMaterial, plain_https_client_config};
 use quorate_proto::etcd::kv_client::KvClient;
@@ -22,7 +23,7 @@ use tokio_rustls::TlsConnector;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Response, Status};
 
-/// The time for the first attempt. It doubles with each round through the members, so that a slow etcd is not mistaken for a dead one.
+/// The time after which the next member is asked too. It doubles with each round through the members, to spare a slow etcd.
 const FIRST_ATTEMPT: Duration = Duration::from_secs(1);
 /// Several of etcd's elections fit into it.
 const CALL_TIMEOUT: Duration = Duration::from_secs(15);
@@ -181,6 +182,7 @@ impl Client {
         .map(drop)
     }
 
+    /// Returns the first answer. Earlier attempts go on beside a new one, because on a busy machine every member is slow.
     async fn call<T, F: Future<Output = Result<Response<T>, Status>>>(
         &self,
         attempt: impl Fn(Channel) -> F,
@@ -189,16 +191,19 @@ impl Client {
         let first = self.preferred.load(Ordering::Relaxed);
         let mut last = "there is no member".to_owned();
         let members = self.members.load_full();
+        let mut attempts = FuturesUnordered::new();
         for (count, (at, (address, channel))) in
             members.iter().enumerate().cycle().skip(first).enumerate()
         {
             let limit = FIRST_ATTEMPT * (1 << (count / members.len()).min(3));
-            match timeout(limit, attempt(channel.clone())).await {
-                Ok(Ok(response)) => {
+            let answer = attempt(channel.clone());
+            attempts.push(async move { (at, address, answer.await) });
+            match timeout(limit, attempts.next()).await {
+                Ok(Some((at, _, Ok(response)))) => {
                     self.preferred.store(at, Ordering::Relaxed);
                     return Ok(response.into_inner());
                 }
-                Ok(Err(status)) => {
+                Ok(Some((_, address, Err(status)))) => {
                     last = format!(
                         "{address}: {}",
                         status
@@ -206,7 +211,9 @@ impl Client {
                             .map_or(status.message().to_owned(), error_chain)
                     )
                 }
-                Err(_) => last = format!("{address}: no answer within {} s", limit.as_secs()),
+                Ok(None) | Err(_) => {
+                    last = format!("{address}: no answer within {} s", limit.as_secs())
+                }
             }
             if Instant::now() >= end {
                 break;
@@ -264,5 +271,26 @@ pub fn delete(key: Vec<u8>, range_end: Vec<u8>) -> RequestOp {
             key,
             range_end,
         })),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_proto::v1::Code;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_slow_answer_counts_although_the_next_member_was_asked() {
+        let members = ["a:1", "b:1", "c:1"].map(str::to_owned);
+        let unused = || Err(Problem::new(Code::Authority, "the test never connects"));
+        let client = Client::new(&members, Arc::new(unused), "test");
+        let latency = Duration::from_millis(2_500);
+        let began = Instant::now();
+        let slow = |_| async move {
+            sleep(latency).await;
+            Ok(Response::new(()))
+        };
+        client.call(slow).await.unwrap();
+        assert!(began.elapsed() < latency + 2 * PAUSE);
     }
 }

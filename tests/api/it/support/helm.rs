@@ -99,13 +99,20 @@ impl<'a> Release<'a> {
         self.addons(chart).map(Action::ApplyManifests)
     }
 
-    /// The objects that an upgrade to this chart would drop, each with whether it is kept.
-    pub fn preview(&self, chart: &Chart) -> Result<Vec<(String, bool)>> {
+    pub fn previews(&self, chart: &Chart) -> Result<Vec<v1::ChartPreview>> {
         let addons = Some(self.addons(chart)?);
         let order = Action::PreviewCharts(v1::PreviewCharts { addons });
         let previews = self.cluster.agent.run(order)?.previews;
         anyhow::ensure!(previews.iter().all(|preview| preview.rendered));
-        let dropped = previews.into_iter().flat_map(|preview| preview.dropped);
+        Ok(previews)
+    }
+
+    /// The objects that an upgrade to this chart would drop, each with whether it is kept.
+    pub fn preview(&self, chart: &Chart) -> Result<Vec<(String, bool)>> {
+        let dropped = self
+            .previews(chart)?
+            .into_iter()
+            .flat_map(|preview| preview.dropped);
         let mut fates = Vec::from_iter(dropped.map(|object| (object.name, object.kept)));
         fates.sort();
         Ok(fates)

@@ -31,6 +31,7 @@ fn await_order(host: &Host, text: &str, before: &[String]) -> Result<()> {
     Ok(())
 }
 
+/// The order that only asks how far an import has got is left out, so that the kill hits the transfer.
 fn orders(host: &Host, text: &str) -> Vec<String> {
     let files = fs::read_dir(host.disk().join("var/lib/quorate-agent/orders"));
     let paths = files
@@ -39,7 +40,9 @@ fn orders(host: &Host, text: &str) -> Vec<String> {
         .flatten()
         .map(|file| file.path());
     let has_text = |path: &std::path::PathBuf| {
-        fs::read_to_string(path).is_ok_and(|it| it.replace([' ', '\n'], "").contains(text))
+        let order = fs::read_to_string(path).unwrap_or_default();
+        let order = order.replace([' ', '\n'], "");
+        order.contains(text) && !order.contains(r#""only_asks":true"#)
     };
     paths
         .filter(has_text)

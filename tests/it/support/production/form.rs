@@ -79,7 +79,11 @@ fn apply_the_starter(fleet: &Fleet) -> Result<()> {
     )?;
     let starter = with_lab_settings(&fleet.applied()?)?;
     let (text, applications) = if starter.contains("\ningress: traefik") {
-        fleet.add_artifacts(&kit::traefik::image()?)?;
+        let image = match is_todays(&fleet.packages)? {
+            true => kit::traefik::image()?,
+            false => kit::traefik::released_image()?,
+        };
+        fleet.add_artifacts(&image)?;
         (starter, published_applications()?)
     } else {
         ensure!(!is_todays(&fleet.packages)?, "no ingress in {starter}");

@@ -103,12 +103,12 @@ impl Release {
     }
 
     fn gather_artifacts(&self, kubernetes: &Path, artifacts: &Path) -> Result<()> {
-        let shipped = match &self.packages {
-            Some(given) => given,
-            None => packages()?,
+        let (shipped, traefik) = match &self.packages {
+            Some(given) => (given, kit::traefik::released_image()?),
+            None => (packages()?, kit::traefik::image()?),
         };
         fs::create_dir(artifacts)?;
-        add_downloads(kubernetes, &[kit::traefik::image()?], artifacts)?;
+        add_downloads(kubernetes, &[traefik], artifacts)?;
         fs::copy(&shipped.agent, artifacts.join("agent.deb"))?;
         fs::copy(&shipped.coordinator, artifacts.join("coordinator.deb"))?;
         fs::copy(kit::helm(self.helm)?, artifacts.join("helm"))?;
@@ -121,6 +121,7 @@ fn replace(file: &Path, content: &[u8]) -> Result<()> {
     if file.exists() {
         fs::remove_file(file)?;
     }
+    fs::create_dir_all(file.parent().context("no directory")?)?;
     fs::write(file, content).with_context(|| file.display().to_string())
 }
 

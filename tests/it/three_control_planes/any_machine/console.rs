@@ -15,7 +15,7 @@ const SOON: Duration = Duration::from_secs(90);
 
 /// The cluster gains a worker, loses a machine, its quorum and its coordinators, and then returns to what it was.
 pub fn follows_a_cluster(cluster: &mut Production) -> Result<()> {
-    // A session ends with its leader, so that has to be the machine that stays.
+    // The leader is on a machine that stays, because other steps test the loss of a leader.
     eventually(SOON, "n1 to lead the coordinators", || {
         let leader = cluster.leader()?;
         if leader.name() != "n1" {

@@ -138,6 +138,11 @@ impl<'a> Operator<'a> {
                 {
                     return Ok(output);
                 }
+                // Only the leader awaits the application after a return to a copy, and a second return is refused. The event ends with
+                // that wait, and with a look at the data.
+                1 if self.has_struck && printed.contains("The data is in place") => {
+                    return Ok(output);
+                }
                 4 | 6 if self.has_struck => next = advice("operation watch").unwrap_or(next),
                 1 | 3 if self.has_struck => next = command.to_owned(),
                 5 | 7 => next = command.to_owned(),

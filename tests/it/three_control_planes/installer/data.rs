@@ -154,13 +154,18 @@ fn undoes_a_migration(customer: &Customer) -> Result<()> {
 fn restores_with_a_later_file(customer: &Customer) -> Result<()> {
     let n1 = customer.host("n1")?;
     let n2 = customer.host("n2")?;
-    let count = format!("ls {}/notes/sites/*/points/*.json | wc -l", location());
     let notes = database::notes(&n1)?;
-    let before = sh(&n1, &count)?;
+    let noted_ms: i64 = sh(&n1, "date +%s%3N")?.trim().parse()?;
     customer.signs_in()?.open("/application/backups")?;
     customer.browser.click("Back up now")?;
+    // The return to the earlier data has led to a restore point too, which may be written later and lack the last note.
     eventually(FORM, "the backup", || {
-        Ok((sh(&n1, &count)? != before).then_some(()))
+        let status = n1.run(["quorate", "application", "status", "-o", "json"])?;
+        let status: serde_json::Value = serde_json::from_str(&status.stdout)?;
+        let backups = &status["backups"];
+        let oldest_data_ms = backups["newest_unix_ms"].as_i64();
+        ensure!(oldest_data_ms > Some(noted_ms), "{backups}");
+        Ok(Some(()))
     })?;
     n1.down()?;
 

@@ -254,7 +254,7 @@ impl Objects {
             claims: Some(ClaimListing {
                 claims,
                 local_class: self.class.into(),
-                other_default: false,
+                ..ClaimListing::default()
             }),
             users: Some(ClaimUsers { users }),
             ..StorageView::default()

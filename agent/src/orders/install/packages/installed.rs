@@ -72,6 +72,11 @@ impl Installed {
         self.packages.get(name).is_some_and(|package| package.held)
     }
 
+    pub fn on_hold(&self) -> impl Iterator<Item = &str> {
+        let held = self.packages.iter().filter(|(_, package)| package.held);
+        held.map(|(name, _)| name.as_str())
+    }
+
     /// The version of the package with this name, or the version in which another package provides it.
     pub fn provided_version(&self, name: &str) -> Option<&str> {
         self.version(name)

@@ -346,8 +346,8 @@ mod tests {
             (None, "v1.37.1", "", true),
             (Some("1.6.20~ds1-1"), "v1.37.1", "", false),
             (Some("1.6.20~ds1-1"), "v1.37.1", "2.3.4", true),
-            (Some("1.6.20~ds1-1"), "v1.38.0", "", true),
-            (Some("2.2.1-0ubuntu1"), "v1.38.0", "", false),
+            (Some("1.6.20~ds1-1"), "v1.39.0", "", true),
+            (Some("2.2.1-0ubuntu1"), "v1.39.0", "", false),
             (Some("2.3.1-quorate1"), "v1.37.1", "", true),
         ] {
             let cluster = ClusterConfig {

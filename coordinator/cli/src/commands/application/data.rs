@@ -1,5 +1,7 @@
 //! `quorate application revert-data` and `backups`.
 
+use super::Application;
+use super::comeback::Follower;
 use crate::args::{ApplicationBackupsArgs, DryRunArgs};
 use crate::commands::change::Change;
 use crate::commands::{archives, volume};
@@ -16,11 +18,11 @@ use quorate_spec::backups::Location;
 use quorate_text::clean;
 
 pub async fn revert(
-    api: &Api<'_>,
-    status: &ApplicationStatus,
+    application: &Application<'_>,
     copy: Option<String>,
     args: &DryRunArgs,
 ) -> Outcome<Exit> {
+    let (api, status) = (&application.api, &application.before);
     let kept = status.kept_data.clone().unwrap_or_default();
     let offered = kept.copy.ok_or_else(|| {
         let what = "the running version has no copy of its data from before a failed update";
@@ -37,7 +39,16 @@ pub async fn revert(
         to: Some(To::Copy(copy.unwrap_or(offered.id))),
         ..Default::default()
     };
-    volume::revert(api, request, args).await
+    let mut follower = Follower::new(application, args.change.watch);
+    let mut change = Change::planned(api, args);
+    change.audience = follower.audience();
+    let waits = change.waits();
+    let reverted = Box::pin(volume::revert(api, request, change));
+    let exit = follower.during(reverted).await?;
+    if exit == Exit::Ok && waits {
+        follower.until_ready().await?;
+    }
+    Ok(exit)
 }
 
 pub async fn set_backups(

@@ -18,7 +18,7 @@ pub async fn provide(api: &Api<'_>, request: &PlanRequest) -> Outcome<()> {
         return Ok(());
     };
     for platform in platforms(&spec, &list_nodes(api).await?) {
-        if containerd::is_among(&list_artifacts(api).await?, &platform) {
+        if containerd::is_among(&list_artifacts(api).await?, &spec.cluster, &platform) {
             continue;
         }
         // An operator's artifact would stop the installations on a coordinator's machine.
@@ -29,7 +29,7 @@ pub async fn provide(api: &Api<'_>, request: &PlanRequest) -> Outcome<()> {
             continue;
         }
         let cache = Cache::of_user(api.streams)?;
-        match download(&cache, &platform).await {
+        match download(&cache, &spec, &platform).await {
             Ok(packages) => drop(upload::all(api, &packages).await?),
             Err(Problem { what, cause, .. }) => api.streams.warn(&format!(
                 "{platform} gets no newer containerd than its own: {what}: {cause}"
@@ -54,8 +54,13 @@ fn platforms(spec: &Spec, machines: &[NodeInfo]) -> BTreeSet<Platform> {
     machines.iter().filter_map(lacking).collect()
 }
 
-async fn download(cache: &Cache<'_>, platform: &Platform) -> Result<Vec<LocalArtifact>, Problem> {
-    let files = containerd::packages(cache, DOWNLOADS, &platform.architecture).await?;
+async fn download(
+    cache: &Cache<'_>,
+    spec: &Spec,
+    platform: &Platform,
+) -> Result<Vec<LocalArtifact>, Problem> {
+    let files =
+        containerd::packages(cache, DOWNLOADS, &spec.cluster, &platform.architecture).await?;
     let for_release = |file| {
         let mut local = LocalArtifact::of_file(file)?;
         local.artifact.releases.push(platform.release.clone());
@@ -90,7 +95,7 @@ mod tests {
         };
         let debian = "Debian GNU/Linux 13 (trixie)";
         assert!(needs("1.37.1", debian, false) && !needs("1.37.1", debian, true));
-        assert!(needs("1.38.0", debian, true));
-        assert!(!needs("1.38.0", "Ubuntu 26.04 LTS", false));
+        assert!(needs("1.39.0", debian, true));
+        assert!(!needs("1.39.0", "Ubuntu 26.04 LTS", false));
     }
 }

@@ -22,7 +22,6 @@ use quorate_spec::address::placeholder;
 use quorate_spec::resolve::{CLUSTER_FILE, Origin, examine_from};
 use quorate_spec::{Spec, addon_subnets, apt, file};
 use quorate_state::desired;
-use quorate_system::clock;
 use quorate_text::units::bytes;
 use quorate_text::{clean, clean_path};
 use std::collections::BTreeSet;
@@ -218,12 +217,11 @@ async fn add_packages(
 ) -> Result<Vec<String>, Problem> {
     let version = &spec.cluster.version;
     let named = args.kubernetes_repository.as_deref();
-    let now = clock::unix().unsigned_abs();
     let mut extra = apt::source(spec).filter(|it| it.uri().is_some() && named.is_none());
-    if let Some(source) = &mut extra {
-        repository::renew_key(cache, source, now).await;
-    } else if let Some(minor) = Minor::parse(version).filter(|_| spec.has_kubernetes()) {
-        extra = Some(repository::source(cache, &repository::uri(named, minor), now).await?);
+    if extra.is_none()
+        && let Some(minor) = Minor::parse(version).filter(|_| spec.has_kubernetes())
+    {
+        extra = Some(repository::source(cache, &repository::uri(named, minor)).await?);
         // A file that was written inside the air gap has the first patch release.
         if let Ok(Some((_, _, patch))) = repository::newest(cache, named, Some(minor)).await
             && Some((minor.0, minor.1, patch)) > parse_version(version)
@@ -295,12 +293,18 @@ async fn pinned_containerd(
     platform: &Platform,
 ) -> Result<Vec<PathBuf>, Problem> {
     const NEXT: &str = "for a mirror of GitHub, add --containerd-downloads URL";
-    let is_given = containerd::is_among(found.0.iter().map(|local| &local.artifact), platform);
+    let artifacts = found.0.iter().map(|local| &local.artifact);
+    let is_given = containerd::is_among(artifacts, &spec.cluster, platform);
     let need = containerd::need(&spec.cluster, platform);
     let Some(need) = need.filter(|_| spec.has_kubernetes() && !is_given) else {
         return Ok(Vec::new());
     };
-    let packed = containerd::packages(cache, &args.containerd_downloads, &platform.architecture);
+    let packed = containerd::packages(
+        cache,
+        &args.containerd_downloads,
+        &spec.cluster,
+        &platform.architecture,
+    );
     match (packed.await, need) {
         (Ok(files), _) => Ok(files.into()),
         (Err(Problem { what, cause, .. }), Need::Recommended) => {

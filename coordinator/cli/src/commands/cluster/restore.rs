@@ -176,6 +176,7 @@ pub async fn restore(
         defaults: defaults.into(),
         key_rotation: stored.key_rotation,
         issued_certificate: stored.issued_certificate,
+        notifications: stored.notifications,
         point: source.point.id.clone(),
         rehearsal: backup.is_rehearsal(),
     });
@@ -227,6 +228,7 @@ pub async fn restore(
         .into_iter()
         .flatten();
     for (node, parts) in receivers.zip([Parts::Both, Parts::Keys]) {
+        streams.note(clean(&format!("Sending the backup to {}.", node.name)));
         archives::send(api, source, &node.name, parts).await?;
     }
     let is_whole = volumes.send(api).await;

@@ -4,7 +4,7 @@ use super::checks::{Cluster, LocalClass, services};
 use super::previous::Previous;
 use super::recipe::{Recipe, invalid};
 use super::review::Review;
-use super::{cluster_file, samples, schemas};
+use super::{cluster_file, inputs, public_cas, samples, schemas, size};
 use crate::args::BuildArgs;
 use crate::bundle::LocalArtifact;
 use crate::commands::artifacts::{self, pull};
@@ -19,6 +19,7 @@ use crate::streams::Streams;
 use crate::{attachments, outside_files, progress};
 use quorate_artifacts::{Platform, closure, find_addon};
 use quorate_installer::SigningKey;
+use quorate_installer::deployment::Deployment;
 use quorate_proto::coordinators::PACKAGE;
 use quorate_proto::limits::AGENT_PACKAGE;
 use quorate_proto::v1::{
@@ -48,6 +49,7 @@ struct Build<'a> {
 pub async fn run(streams: &Streams, args: &BuildArgs, key: &SigningKey) -> Outcome<()> {
     let recipe = Recipe::read(&args.file)?;
     let mut release = recipe.release()?;
+    let mut commands = recipe.commands()?;
     let cluster_path = recipe.beside(&recipe.cluster);
     let mut cluster = cluster_file::read(&cluster_path, &recipe.name)?;
     let open_previous = |path| Previous::open(path, &recipe.name, key);
@@ -72,6 +74,7 @@ pub async fn run(streams: &Streams, args: &BuildArgs, key: &SigningKey) -> Outco
         .add_charts(&recipe, &registries, &mut release, &mut spec)
         .await
         .map_err(renaming("kubernetes.addons", "charts"))?;
+    public_cas::ship(&mut release, Path::new(public_cas::FOLDER))?;
     let mut review = Review {
         recipe: &recipe,
         previous,
@@ -92,8 +95,15 @@ pub async fn run(streams: &Streams, args: &BuildArgs, key: &SigningKey) -> Outco
         streams.note("Publishing LoadBalancer Services on the machines' own addresses.");
     }
     review.cluster.provides.load_balancer_addresses = services::are_published(&cluster);
-    (release.cluster_file, release.attachments) =
-        cluster_file::ship(cluster, &addons, &request.attachments);
+    let (text, files) = cluster_file::ship(cluster, &addons, &request.attachments);
+    release.cluster_file = text;
+    release.attachments.extend(files);
+    for (at, command) in commands.iter_mut().enumerate() {
+        let placed = super::checks::place_command(command, &release, &renderings.next);
+        placed
+            .map_err(|it| invalid(&args.file, &format!("commands[{at}].{}", it.field), it.what))?;
+    }
+    quorate_installer::commands::ship(&commands, &mut release);
     pull::add_images(streams, &mut spec, &renderings.next);
     build.add_artifacts(&registries, &spec).await?;
     release.artifacts = build.artifacts(&Platform::default());
@@ -125,7 +135,8 @@ fn collect(streams: &Streams, mut cluster: Value, path: &Path) -> Outcome<PlanRe
     let folder = Path::new(".").join(path.with_file_name(""));
     let label = clean_path(path);
     outside_files::review(streams, &text, &folder, &label)?;
-    Ok(attachments::collect(text, &folder, &label)?)
+    let collected = attachments::collect(text, &folder, &label);
+    collected.map_err(|problems| Failure::from(problems).amend(size::restate))
 }
 
 impl<'a> Build<'a> {
@@ -190,9 +201,11 @@ impl<'a> Build<'a> {
                     .attachments
                     .extend(source.attachment(content).map(|text| (source.key(), text)));
             } else if !self.args.offline {
-                addons::attach(registries, &mut request, &[source]).await?;
+                let attached = addons::attach(registries, &mut request, &[source]).await;
+                attached.map_err(|problem| Failure::from(problem).amend(size::restate))?;
             }
         }
+        size::check(&request)?;
         let mut spec = pull::resolve(Origin::File(&clean_path(path)), &request)?;
         for addon in &mut spec.manifests {
             if let Some(chart) = &mut addon.chart {
@@ -223,7 +236,7 @@ impl<'a> Build<'a> {
             )
             .await?;
         for (at, (written, addon)) in recipe.charts.iter().zip(own.manifests).enumerate() {
-            let wrong = |what: String| invalid(path, &format!("charts[{at}]"), what);
+            let wrong = |what: String| recipe.invalid_chart(at, what);
             if spec.manifests.iter().any(|other| other.name == addon.name) {
                 return Err(wrong(format!(
                     "the cluster file has an add-on named {} too",
@@ -231,14 +244,22 @@ impl<'a> Build<'a> {
                 ))
                 .into());
             }
-            let shipped = written.with(addon);
-            let sample = samples::of(&shipped, &written.sample_values).map_err(wrong)?;
-            for problem in sample.refused {
+            written.add_to(release, addon).map_err(wrong)?;
+        }
+        // A chart may get a copy of a later one's setting.
+        let deployment = Deployment {
+            release: release.clone(),
+            ..Deployment::default()
+        };
+        for (at, (written, shipped)) in recipe.charts.iter().zip(&release.charts).enumerate() {
+            let wrong = |what: String| recipe.invalid_chart(at, what);
+            inputs::check(&deployment, shipped).map_err(wrong)?;
+            let sample = samples::of(release, shipped, &written.sample_values).map_err(wrong)?;
+            for problem in &sample.refused {
                 let warning = format!("by the schema of {}, {problem}", shipped.name);
                 self.cache.streams.warn(&warning);
             }
-            spec.manifests.extend(sample.addons);
-            release.charts.push(shipped);
+            spec.manifests.extend(sample.addons(&[]));
         }
         Ok(())
     }
@@ -340,7 +361,7 @@ impl<'a> Build<'a> {
             }
             missing.retain(|wanted| self.found.program(wanted, architecture).is_none());
             if containerd::need(&spec.cluster, platform) == Some(Need::Required)
-                && !containerd::is_among(&all, platform)
+                && !containerd::is_among(&all, &spec.cluster, platform)
             {
                 missing.insert("containerd 2".to_owned());
             }

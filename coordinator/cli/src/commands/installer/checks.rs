@@ -3,6 +3,7 @@
 mod addresses;
 mod apis;
 mod cluster;
+mod commands;
 mod deletions;
 mod difference;
 mod finding;
@@ -26,8 +27,9 @@ pub use retagged::{ImageIds, check as of_tags};
 
 use crate::download::render::Rendered;
 use installation::{Addon, Installation};
+use quorate_installer::commands::rules::Mistake;
 use quorate_proto::releases::{self, Date};
-use quorate_proto::v1::ApplicationRelease;
+use quorate_proto::v1::{ApplicationCommand, ApplicationRelease};
 use quorate_spec::charts;
 use std::collections::BTreeSet;
 use update::Update;
@@ -93,6 +95,18 @@ pub fn of_update(
         findings.extend(deletions::check(&update));
         findings
     })
+}
+
+/// Gives the command the full names of its workload and its container, which may exist only at one of the two sizes.
+pub fn place_command(
+    command: &mut ApplicationCommand,
+    release: &ApplicationRelease,
+    rendered: &[Rendered],
+) -> Result<(), Mistake> {
+    let at = |size| commands::placed(command, release, &installation(rendered, size));
+    let placed = at(Size::OneMachine).or_else(|mistake| at(Size::HighlyAvailable).or(Err(mistake)));
+    *command = placed?;
+    Ok(())
 }
 
 fn at_each_size(check: impl Fn(Size) -> Vec<Finding>) -> Vec<Finding> {

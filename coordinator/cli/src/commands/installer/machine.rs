@@ -19,6 +19,7 @@ use std::io::Write;
 use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::path::Path;
 use std::time::Duration;
+use tokio::process::Command;
 use tokio::time::{Instant, sleep};
 
 const PORT: u16 = 7443;
@@ -168,22 +169,23 @@ impl Machine<'_> {
         let mut dpkg = tool::command("dpkg");
         dpkg.args(["--install", "--refuse-downgrade", "--force-confold"])
             .arg(found.copy_into(folder.path())?);
-        let begun = Instant::now();
-        loop {
-            match tool::run(&mut dpkg).await {
-                Err(problem)
-                    if problem.cause.contains("locked by") && begun.elapsed() < DPKG_LOCK_WAIT =>
-                {
-                    self.streams
-                        .note("Waiting for another program that installs packages.");
-                    sleep(Duration::from_secs(10)).await;
-                }
-                result => {
-                    return result.map(drop).map_err(|problem| {
-                        problem.next("correct that, and run the installer again")
-                    });
-                }
+        let installed = run_dpkg(self.streams, &mut dpkg).await;
+        installed.map_err(|problem| problem.next("correct that, and run the installer again"))
+    }
+}
+
+/// dpkg does not wait for its lock by itself.
+pub async fn run_dpkg(streams: &Streams, dpkg: &mut Command) -> Result<(), Problem> {
+    let begun = Instant::now();
+    loop {
+        match tool::run(dpkg).await {
+            Err(problem)
+                if problem.cause.contains("locked by") && begun.elapsed() < DPKG_LOCK_WAIT =>
+            {
+                streams.note("Waiting for another program that installs or removes packages.");
+                sleep(Duration::from_secs(10)).await;
             }
+            result => return result.map(drop),
         }
     }
 }

@@ -77,9 +77,11 @@ impl Previous {
         }
         for chart in &self.release.charts {
             match answers.get(chart.name.as_str()) {
-                Some(answers) => {
-                    all.extend(samples::of(chart, answers).map_err(unreadable)?.addons)
-                }
+                Some(answers) => all.extend(
+                    samples::of(&self.release, chart, answers)
+                        .map_err(unreadable)?
+                        .addons(&[]),
+                ),
                 // The update leaves this chart alone, so its objects do not matter.
                 None => all.push(Manifest {
                     name: chart.name.clone(),

@@ -1,8 +1,13 @@
 //! The vendor's description of an application.
 
+mod commands;
+
+use super::inputs::{self, FormEntry, Paths};
 use crate::attachments::MAX_FILE_BYTES;
 use crate::files;
+use commands::RecipeCommand;
 use data_encoding::BASE64;
+use quorate_installer::inputs::Inputs;
 use quorate_installer::parse_version;
 use quorate_proto::kubeadm::security::PodSecurity;
 use quorate_proto::v1::{
@@ -32,6 +37,8 @@ pub struct Recipe {
     licence: Option<LicenceRule>,
     pub cluster: PathBuf,
     pub charts: Vec<RecipeChart>,
+    #[serde(default)]
+    commands: Vec<RecipeCommand>,
     #[serde(default)]
     requirements: RecipeRequirements,
     #[serde(skip)]
@@ -70,11 +77,17 @@ pub struct RecipeChart {
     pod_security: Option<PodSecurity>,
     timeout: Option<String>,
     #[serde(default, skip_serializing)]
-    form: Vec<String>,
+    form: Vec<FormEntry>,
     #[serde(alias = "licensePath", skip_serializing)]
-    licence_path: Option<String>,
+    licence_path: Option<Paths>,
     #[serde(skip_serializing)]
-    hostname_path: Option<String>,
+    hostname_path: Option<Paths>,
+    #[serde(skip_serializing)]
+    ca_path: Option<Paths>,
+    #[serde(skip_serializing)]
+    proxy_path: Option<Paths>,
+    #[serde(skip_serializing)]
+    no_proxy_path: Option<Paths>,
     #[serde(skip_serializing)]
     ha_values: Option<Map<String, Value>>,
     #[serde(default, skip_serializing)]
@@ -105,6 +118,11 @@ impl Recipe {
             path: path.to_owned(),
             ..recipe
         })
+    }
+
+    /// A mistake in the entry of `charts` at this index.
+    pub fn invalid_chart(&self, at: usize, what: String) -> Problem {
+        invalid(&self.path, &format!("charts[{at}]"), what)
     }
 
     pub fn beside(&self, path: &Path) -> PathBuf {
@@ -191,20 +209,33 @@ impl Recipe {
 }
 
 impl RecipeChart {
-    pub fn with(&self, addon: Manifest) -> ApplicationChart {
-        ApplicationChart {
+    /// Adds the chart, which `addon` has resolved.
+    pub fn add_to(&self, release: &mut ApplicationRelease, addon: Manifest) -> Result<(), String> {
+        let mut inputs = Inputs {
+            hostname: inputs::paths(self.hostname_path.as_ref())?,
+            licence: inputs::paths(self.licence_path.as_ref())?,
+            ca: inputs::paths(self.ca_path.as_ref())?,
+            proxy: inputs::paths(self.proxy_path.as_ref())?,
+            no_proxy: inputs::paths(self.no_proxy_path.as_ref())?,
+            ..Inputs::default()
+        };
+        for entry in &self.form {
+            inputs.described.extend(entry.described(&addon.name)?);
+        }
+        let chart = ApplicationChart {
             name: addon.name,
             chart: addon.chart,
             pod_security: addon.pod_security,
-            fields: self.form.clone(),
-            licence_path: self.licence_path.clone().unwrap_or_default(),
-            hostname_path: self.hostname_path.clone().unwrap_or_default(),
+            fields: self.form.iter().map(|it| it.path().to_owned()).collect(),
             ha_values: String::from_iter(
                 self.ha_values
                     .iter()
                     .map(|values| json!(values).to_string()),
             ),
-        }
+            ..ApplicationChart::default()
+        };
+        inputs.ship(chart, release);
+        Ok(())
     }
 }
 

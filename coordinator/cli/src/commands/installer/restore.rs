@@ -2,6 +2,7 @@
 
 use super::lost_release::LostRelease;
 use crate::args::{ChangeArgs, DeployArgs, Format, RestoreSiteArgs, SourceArgs};
+use crate::commands::application::comeback::Follower;
 use crate::commands::application::{Application, POLL};
 use crate::commands::change::Change;
 use crate::commands::cluster::restore::{self, Backup, Site};
@@ -10,7 +11,6 @@ use crate::connect::Client;
 use crate::exit::Exit;
 use crate::failure::{Failure, Outcome};
 use crate::streams::Streams;
-use crate::watch::Audience;
 use quorate_proto::v1::{
     ApplicationRelease, Code, CreateTokenRequest, ListCoordinatorsRequest, Problem,
 };
@@ -106,19 +106,20 @@ impl LostSite {
         };
         let mut change = Change::new(api, change_args);
         change.dry_run = args.dry_run.then(Format::default);
-        if !streams.verbose {
-            change.audience = Audience::Customer;
-        }
-        let exit = restore::restore(api, self.backup, &site, change).await?;
+        let mut follower = Follower::new(application, args.watch);
+        change.audience = follower.audience();
+        let restored = Box::pin(restore::restore(api, self.backup, &site, change));
+        let exit = follower.during(restored).await?;
         if exit != Exit::Ok {
             return Ok(exit);
         }
+        self.release.finish(application).await?;
+        let ready = follower.until_ready().await;
         let now = application.status().await?;
         streams.note(clean(&format!(
             "{} {} is restored. For its console, run: quorate console",
             now.title, now.version
         )));
-        self.release.finish(application).await?;
         if now.highly_available {
             let new = self.args.virtual_ip.map(|ip| ip.to_string());
             let address = match new.or(self.file.load_balancer.virtual_ip) {
@@ -129,6 +130,7 @@ impl LostSite {
                 "Only this machine runs a coordinator. To add the standbys again, run: quorate application ha {address}"
             )));
         }
+        ready?;
         streams.print(&clean_lines(now.link.lines()))?;
         Ok(Exit::Ok)
     }

@@ -2,12 +2,15 @@
 
 use super::checks::{self, Cluster, Finding, LocalClass};
 use super::previous::{Answers, Previous, Revision};
+use super::probes::Probes;
 use super::recipe::Recipe;
+use super::samples;
 use crate::bundle::LocalArtifact;
 use crate::download::cache::Cache;
 use crate::download::render::{self, Rendered};
 use crate::failure::problem_lines;
 use crate::streams::Streams;
+use quorate_installer::deployment::Deployment;
 use quorate_proto::releases::Date;
 use quorate_proto::v1::{ApplicationRelease, Problem};
 use quorate_spec::Spec;
@@ -26,6 +29,7 @@ pub struct Renderings {
     pub next: Vec<Rendered>,
     /// What the comparison with the previous charts has found.
     of_update: Vec<Finding>,
+    default_passwords: Vec<Finding>,
 }
 
 impl Review<'_> {
@@ -37,6 +41,47 @@ impl Review<'_> {
         release: &ApplicationRelease,
         spec: &Spec,
     ) -> Result<Renderings, Problem> {
+        let (next, of_update) = self.compare(cache, helm, release, spec).await?;
+        let deployment = Deployment {
+            release: release.clone(),
+            ..Deployment::default()
+        };
+        let mut default_passwords = Vec::new();
+        for (at, (chart, written)) in release.charts.iter().zip(&self.recipe.charts).enumerate() {
+            let wrong = |what: String| self.recipe.invalid_chart(at, what);
+            let probes = Probes {
+                cache,
+                helm,
+                kubernetes: &spec.cluster.version,
+                deployment: &deployment,
+                chart,
+                sample: samples::of(release, chart, &written.sample_values).map_err(wrong)?,
+                rendered: &next,
+            };
+            if let Some((field, path)) = probes.idle_path().await {
+                let what =
+                    format!("{field} sets {path}, which changes nothing in the rendered chart");
+                return Err(wrong(what).next(
+                    "correct the path, or turn on the part that reads it in the chart's values or sampleValues",
+                ));
+            }
+            default_passwords.extend(probes.default_passwords().await);
+        }
+        Ok(Renderings {
+            next,
+            of_update,
+            default_passwords,
+        })
+    }
+
+    /// Renders the new installer, and returns that with how it differs from the previous one.
+    async fn compare(
+        &self,
+        cache: &Cache<'_>,
+        helm: &Path,
+        release: &ApplicationRelease,
+        spec: &Spec,
+    ) -> Result<(Vec<Rendered>, Vec<Finding>), Problem> {
         let render_next = async || {
             let rendered =
                 render::addons(cache, helm, &spec.manifests, &spec.cluster.version).await;
@@ -47,10 +92,7 @@ impl Review<'_> {
             })
         };
         let Some(previous) = &self.previous else {
-            return Ok(Renderings {
-                next: render_next().await?,
-                of_update: Vec::new(),
-            });
+            return Ok((render_next().await?, Vec::new()));
         };
         let charts = release.charts.iter().zip(&self.recipe.charts);
         let answers = Answers::from_iter(
@@ -76,7 +118,7 @@ impl Review<'_> {
                 "add the values that the previous chart needs to its sampleValues",
             )],
         };
-        Ok(Renderings { next, of_update })
+        Ok((next, of_update))
     }
 
     fn cluster_of(&self, rendered: &[Rendered]) -> Cluster {
@@ -94,6 +136,7 @@ impl Review<'_> {
     ) -> Result<(), Problem> {
         let cluster = self.cluster_of(&renderings.next);
         let mut findings = checks::of_installation(release, &renderings.next, &cluster);
+        findings.extend(renderings.default_passwords);
         findings.extend(checks::of_support(
             &self.cluster,
             Date::at(clock::unix().unsigned_abs()),

@@ -53,14 +53,62 @@ pub fn verify(streams: &Streams, path: &Path, expected: &VendorArgs) -> Outcome<
         .and_then(|(file, bar)| quorate_installer::verify(bar.wrap_read(file)));
     let verified = verified.map_err(|problem| problem.at(path.display().to_string()))?;
     let release = &verified.release;
-    if let Some(key) = &expected.vendor {
-        quorate_installer::check_vendor(release, key.trim()).map_err(Failure::classified)?;
-    }
+    check_vendor(release, expected)?;
     streams.note(clean(&format!(
         "{} {} is intact, and signed with {}.",
         release.title, release.version, release.vendor_key
     )));
     Ok(verified)
+}
+
+fn check_vendor(release: &ApplicationRelease, expected: &VendorArgs) -> Outcome<()> {
+    match &expected.vendor {
+        Some(key) => {
+            quorate_installer::check_vendor(release, key.trim()).map_err(Failure::classified)
+        }
+        None => Ok(()),
+    }
+}
+
+/// Returns the release and its verified artifacts. Those of the installed release are neither read nor returned, because the coordinator has them.
+async fn read(
+    session: &Session<'_>,
+    path: &Path,
+    expected: &VendorArgs,
+) -> Outcome<(ApplicationRelease, Vec<LocalArtifact>)> {
+    if let Some(release) = installed_release(session, path).await {
+        check_vendor(&release, expected)?;
+        session.streams.note(clean(&format!(
+            "{} {} is installed already, and signed with {}.",
+            release.title, release.version, release.vendor_key
+        )));
+        return Ok((release, Vec::new()));
+    }
+    let Installer { release, offsets } = verify(session.streams, path, expected)?;
+    let locate = |(artifact, offset)| LocalArtifact {
+        artifact,
+        offset,
+        path: path.to_owned(),
+    };
+    let artifacts = release.artifacts.iter().cloned().zip(offsets);
+    let artifacts = artifacts.map(locate).collect();
+    Ok((release, artifacts))
+}
+
+/// The release in the file's signed head, if it is installed. A failure is left for the later steps to report.
+async fn installed_release(session: &Session<'_>, path: &Path) -> Option<ApplicationRelease> {
+    if session.paths.explicit.is_none() && !machine::is_running(PACKAGE) {
+        return None;
+    }
+    let release = quorate_installer::verify_head(std::fs::File::open(path).ok()?).ok()?;
+    let status = Application::open(session).await.ok()?.before;
+    needs_no_artifact(&release, &status).then_some(release)
+}
+
+/// A release that is only staged may still have to bring this machine's agent.
+fn needs_no_artifact(release: &ApplicationRelease, status: &ApplicationStatus) -> bool {
+    status.version == release.version
+        && status.held_release == quorate_installer::release_digest(release)
 }
 
 /// Checks the file and the answers, prepares this machine, and then updates, restores or installs the application.
@@ -79,7 +127,7 @@ pub async fn run(session: &Session<'_>, mut args: RunArgs) -> Outcome<Exit> {
     let is_local = paths.explicit.is_none();
     let mut answers = Answers::read(&args.answers)?;
     answers.data_directory = args.data_directory;
-    let Installer { release, offsets } = verify(streams, &args.file, &args.vendor)?;
+    let (release, artifacts) = read(session, &args.file, &args.vendor).await?;
     if !args.firewall.is_empty() {
         return firewall::print(streams, &release, args.firewall);
     }
@@ -91,16 +139,7 @@ pub async fn run(session: &Session<'_>, mut args: RunArgs) -> Outcome<Exit> {
     }
     let lost = LostSite::read(streams, args.restore, args.deploy.yes, &release).await?;
 
-    let artifacts = release.artifacts.clone();
-    let locate = |(artifact, offset)| LocalArtifact {
-        artifact,
-        offset,
-        path: args.file.clone(),
-    };
-    let machine = Machine {
-        streams,
-        artifacts: artifacts.into_iter().zip(offsets).map(locate).collect(),
-    };
+    let machine = Machine { streams, artifacts };
     let lock = is_local
         .then(machine::lock)
         .transpose()
@@ -294,4 +333,33 @@ async fn enroll(
         sleep(POLL).await;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_installed_release_whose_artifacts_are_held_needs_none() {
+        let release = |vendor: &str| ApplicationRelease {
+            version: "1.0.0".into(),
+            vendor_key: vendor.into(),
+            ..Default::default()
+        };
+        let held = |vendor: &str| quorate_installer::release_digest(&release(vendor));
+        for (installed, held_release, expected) in [
+            ("1.0.0", held("a"), true),
+            ("1.0.0", held("b"), false),
+            ("1.0.0", String::new(), false),
+            ("0.9.0", held("a"), false),
+            ("", held("a"), false),
+        ] {
+            let status = ApplicationStatus {
+                version: installed.into(),
+                held_release,
+                ..Default::default()
+            };
+            assert_eq!(needs_no_artifact(&release("a"), &status), expected);
+        }
+    }
 }

@@ -183,6 +183,10 @@ pub async fn later_claims(api: &Api<'_>, cluster: &str, point: &Point) -> Outcom
         cluster: cluster.to_owned(),
     };
     let list = api.long(Client::list_volumes, request).await?;
+    // This is no failure, because a backup is also verified while its cluster is down.
+    if !list.unknown.is_empty() {
+        api.streams.alert("The cluster's claims cannot be read, so this restore point may lack newer ones: quorate volume list");
+    }
     let is_reported = |line: &VolumeLine| {
         let mut claims = point.claims.iter();
         claims.any(|claim| claim.name == line.claim && claim.is_incomplete())

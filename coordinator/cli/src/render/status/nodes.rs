@@ -3,7 +3,7 @@
 use crate::render::{MAX_ROWS, counts, roles};
 use quorate_planner::model::Phase;
 use quorate_proto::v1::{ClusterNodeStatus, ClusterStatus};
-use quorate_text::{Cell, Style, Table, Tone, clean};
+use quorate_text::{Cell, Style, Table, Tone, clean, readiness};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
@@ -45,7 +45,7 @@ fn urgency(node: &ClusterNodeStatus) -> u8 {
     match (node.phase.parse(), node.connected, node.ready) {
         (Ok(Phase::Failed), _, _) => 4,
         (_, false, _) => 3,
-        (Ok(Phase::Ready), true, true) => 0,
+        (Ok(Phase::Ready), true, true) if !node.failing => 0,
         (Ok(Phase::Ready | Phase::Waiting), true, _) => 1,
         (_, true, _) => 2,
     }
@@ -58,7 +58,7 @@ fn node_table(status: &ClusterStatus, nodes: &[ClusterNodeStatus], style: &Style
         .column("ADDRESS", |node| &node.address)
         .column("ZONE", |node| &node.zone)
         .column("AGENT", |node| agent(node, style))
-        .column("READY", |node| Cell::state(ready(node)))
+        .column("READY", |node| Cell::state(readiness::of_node(node)))
         .column("PHASE", |node| Cell::state(&node.phase))
         .column("VERSION", |node| &node.version)
         .text("DETAIL", |node| &node.detail)
@@ -70,14 +70,5 @@ fn agent(node: &ClusterNodeStatus, style: &Style) -> Cell {
         (true, _) => Cell::state("connected"),
         (false, 0) => Cell::state("lost"),
         (false, seen) => Cell::new(Tone::Bad, format!("lost {}", style.when(seen))),
-    }
-}
-
-fn ready(node: &ClusterNodeStatus) -> &'static str {
-    match (node.ready, node.connected) {
-        _ if node.ready_unknown => "unknown",
-        (true, _) => "yes",
-        (false, true) => "no",
-        (false, false) => "unknown",
     }
 }

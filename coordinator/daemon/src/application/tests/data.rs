@@ -76,10 +76,40 @@ async fn the_data_from_before_the_first_attempt_returns_even_if_the_rollback_has
     let begun = site.app.engine.switch_volumes(WHO, request).await;
     done(&site.app.engine, &begun.unwrap().operation).await;
     sleep_secs(5).await;
+    assert_eq!(state(), "restoring");
     assert!(site.app.engine.volume_lines()[0].path.ends_with(&copy));
     assert_eq!(site.app.show(WHO).unwrap().kept_data, None);
     let attempts = site.app.store.revision_of(&attempts_key());
     assert_eq!(attempts, None, "a move of the volume would revive them");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_return_to_the_earlier_data_ends_only_once_the_application_is_ready() {
+    let site = with_database().await;
+    site.stage(with_local_volumes("2.0.0-broken"))
+        .await
+        .unwrap();
+    let status = site.deploy(Default::default()).await;
+    assert_eq!(status.comeback, None);
+    let copy = status.kept_data.unwrap().copy.unwrap().id;
+    let request = SwitchVolumesRequest {
+        cluster: "c".into(),
+        to: Some(switch_volumes_request::To::Copy(copy)),
+        ..Default::default()
+    };
+    let begun = site.app.engine.switch_volumes(WHO, request).await.unwrap();
+    let states = || {
+        let status = site.app.show(WHO).unwrap();
+        let steps = status.comeback.unwrap().steps;
+        format!("{} {} {}", status.state, steps[0].state, steps[1].state)
+    };
+    assert_eq!(states(), "restoring running waiting");
+    done(&site.app.engine, &begun.operation).await;
+    assert_eq!(states(), "restoring done running");
+    sleep_secs(30).await;
+    assert_eq!(states(), "ready done done");
+    sleep_secs(600).await;
+    assert_eq!(site.app.show(WHO).unwrap().comeback, None);
 }
 
 #[tokio::test(start_paused = true)]

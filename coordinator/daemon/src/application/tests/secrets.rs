@@ -104,7 +104,11 @@ async fn a_report_shows_neither_a_secret_nor_a_log() {
         let finding = |name: &str| Finding {
             name: name.into(),
             severity: Severity::Fatal.into(),
-            problem: Some(Problem::new(code, "it is down").because("mysql -px4711")),
+            problem: Some(
+                Problem::new(code, "it is down")
+                    .because("mysql -px4711")
+                    .next("use kubectl"),
+            ),
             ..Default::default()
         };
         edit_node(&site.world, "n1", |node| {
@@ -115,5 +119,6 @@ async fn a_report_shows_neither_a_secret_nor_a_log() {
         let read = read_by(&site, "viewer/eve").await;
         assert_contains(&read, "it is down");
         assert!(!read.contains(hidden), "{read}");
+        assert!(!read.contains("use kubectl"), "{read}");
     }
 }

@@ -119,7 +119,7 @@ impl Action {
                 "Renew the certificates of {}",
                 if node.is_empty() { cluster } else { node }
             ),
-            Action::Repair => format!("Repair {cluster}"),
+            Action::Repair => format!("Repair {}", if node.is_empty() { cluster } else { node }),
             Action::Upgrade => format!("Upgrade {cluster}"),
             Action::Snapshot => format!("Take a snapshot of {cluster}"),
             Action::Cancel => "Cancel the operation".to_owned(),
@@ -199,6 +199,7 @@ impl Action {
             Action::Repair => Call::Repair(RepairRequest {
                 cluster,
                 checks: vec![fields.check.clone()],
+                nodes: Vec::from_iter((!node.is_empty()).then_some(node)),
                 ..Default::default()
             }),
             Action::Upgrade => Call::Upgrade(PlanRequest {
@@ -276,7 +277,14 @@ impl Action {
                 fields.version.trim(),
                 line(&["apply", "-f", "cluster.yaml"])
             ),
-            Action::Repair => line(&["repair", "--cluster", cluster, &fields.check]),
+            Action::Repair => line(&[
+                "repair",
+                "--cluster",
+                cluster,
+                flag(!node.is_empty(), "--node"),
+                node,
+                &fields.check,
+            ]),
             Action::Snapshot => line(&["snapshot", "create", "--cluster", cluster]),
             Action::AddCoordinators => {
                 line(&[&["coordinator", "add"], &fields.names()[..]].concat())

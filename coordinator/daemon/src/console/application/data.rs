@@ -90,6 +90,6 @@ pub async fn revert(
             "the copy is no longer the one that you saw; nothing was changed",
         ));
     }
-    let begun = answer(session.api().switch_volumes(request)).await?;
-    Ok(Redirect::to(&format!("/operations/{}", begun.operation)))
+    answer(session.api().switch_volumes(request)).await?;
+    Ok(Redirect::to("/application"))
 }

@@ -11,6 +11,7 @@ use axum::body::Body;
 use axum::extract::Form;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Redirect, Response};
+use quorate_installer::deployment::is_within;
 use quorate_installer::form::{self, Field, Kind};
 use quorate_proto::limits::ARTIFACT_CHUNK_BYTES;
 use quorate_proto::v1::{
@@ -76,6 +77,16 @@ pub async fn discard(session: Session) -> Result<Redirect, PageError> {
     Ok(Redirect::to("/"))
 }
 
+/// Keeps a draft that has failed, so that its settings can be corrected.
+pub async fn continue_draft(session: Session) -> Result<Redirect, PageError> {
+    let request = ConfigureApplicationRequest {
+        continue_draft: true,
+        ..Default::default()
+    };
+    session.api().configure_application(request).await?;
+    Ok(Redirect::to("/application/settings"))
+}
+
 #[derive(Template)]
 #[template(path = "application/licence.html")]
 struct Licence {
@@ -114,6 +125,8 @@ struct Input {
     value: Value,
     /// It is a secret that has a value.
     is_set: bool,
+    /// Its value is a password that quorate has generated.
+    is_generated: bool,
 }
 
 impl Input {
@@ -146,11 +159,6 @@ impl Input {
         }
         Some(all)
     }
-}
-
-fn is_within(path: &str, outer: &str) -> bool {
-    path.strip_prefix(outer)
-        .is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
 }
 
 fn defaults_and_settings(chart: &ApplicationForm) -> [Value; 2] {
@@ -187,31 +195,29 @@ fn inputs(app: &ApplicationStatus) -> Result<Vec<Input>, Problem> {
     let mut all = Vec::new();
     for chart in &app.forms {
         let [mut values, settings] = defaults_and_settings(chart);
-        let fields =
-            form::Form::new(&chart.schema, &values).and_then(|form| form.fields(&chart.fields));
-        let fields = fields.map_err(|what| {
+        let fields = form::Form::offered(chart).map_err(|what| {
             Problem::new(Code::InvalidForm, what)
                 .at(chart.chart.as_str())
                 .next("ask the vendor for a corrected file")
         })?;
         form::merge(&mut values, &settings);
-        for mut field in fields
-            .into_iter()
-            .filter(|field| !is_within(&field.name(), &chart.licence_path))
-        {
+        for mut field in fields {
             let is_set = chart
                 .secrets
                 .iter()
                 .any(|path| is_within(&field.name(), path));
             field.secret |= is_set;
+            let value = match (field.secret, field.required && field.default.is_null()) {
+                (true, _) => Value::Null,
+                // The chart may have a default, but it is no answer.
+                (false, true) => field.within(&settings).clone(),
+                (false, false) => field.within(&values).clone(),
+            };
             all.push(Input {
                 name: format!("{}.{}", chart.chart, field.name()),
                 chart: chart.chart.clone(),
-                value: if field.secret {
-                    Value::Null
-                } else {
-                    field.within(&values).clone()
-                },
+                is_generated: chart.generated.contains(&field.name()),
+                value,
                 field,
                 is_set,
             });

@@ -1,4 +1,4 @@
-//! The application's host name and certificate.
+//! The application's host name and certificate, and the settings of its Traefik.
 
 use crate::console::downloads::attachment;
 use crate::console::page::{Page, PageError, Shown};
@@ -10,7 +10,7 @@ use axum::response::{Redirect, Response};
 use data_encoding::BASE64;
 use quorate_proto::v1::{
     ApplicationStatus, CertificateFile, Code, ConfigureApplicationRequest, HttpsAnswer,
-    HttpsStatus, Problem,
+    HttpsStatus, IngressAnswer, Problem,
 };
 use serde::Deserialize;
 
@@ -28,7 +28,10 @@ struct Https {
 pub async fn show(session: Session) -> Shown {
     let app = session.application().await?;
     let present = app.drafted_https.clone().or(app.https.clone());
-    let redirects = present.as_ref().is_none_or(|it| it.redirects);
+    let redirects_new_name = app.ingress.as_ref().is_none_or(|it| it.redirects_new_name);
+    let redirects = present
+        .as_ref()
+        .map_or(redirects_new_name, |it| it.redirects);
     let present = present.unwrap_or_default();
     let is_own = !present.issuer.is_empty() && present.ca_pem.is_empty();
     Page::new(
@@ -57,11 +60,14 @@ pub struct Posted {
     /// The script writes a line for each file: its content in base64, a space, and its name.
     files: String,
     password: String,
-    /// The page asks only if there is a Traefik.
+    /// The page asks for this and the following only if there is a Traefik.
     redirect: Option<bool>,
+    trusted_proxies: Option<String>,
+    access_log: Option<bool>,
 }
 
-pub async fn save(session: Session, Form(posted): Form<Posted>) -> Result<Redirect, PageError> {
+/// Reads the lines that the script writes for the files of an input.
+pub(super) fn chosen_files(lines: &str) -> Result<Vec<CertificateFile>, Problem> {
     let file = |line: &str| {
         let (content, name) = line.split_once(' ')?;
         Some(CertificateFile {
@@ -69,17 +75,27 @@ pub async fn save(session: Session, Form(posted): Form<Posted>) -> Result<Redire
             content: BASE64.decode(content.as_bytes()).ok()?,
         })
     };
-    let issue = posted.source == Source::Quorate;
-    let files: Option<Vec<_>> = posted.files.lines().filter(|_| !issue).map(file).collect();
-    let files = files.ok_or_else(|| {
+    let files: Option<Vec<_>> = lines.lines().map(file).collect();
+    files.ok_or_else(|| {
         Problem::new(Code::InvalidForm, "the files cannot be read").next("choose them again")
-    })?;
+    })
+}
+
+pub async fn save(session: Session, Form(posted): Form<Posted>) -> Result<Redirect, PageError> {
+    let issue = posted.source == Source::Quorate;
+    let files = chosen_files(if issue { "" } else { &posted.files })?;
     let app = session.application().await?;
     let present = app.drafted_https.or(app.https).unwrap_or_default();
     if !issue && files.is_empty() && (present.issuer.is_empty() || !present.ca_pem.is_empty()) {
         let problem = Problem::new(Code::InvalidForm, "no file is chosen");
         return Err(problem.next("choose the certificate and its key").into());
     }
+    // Traefik's settings need no host name.
+    let ingress = posted.access_log.map(|access_log| IngressAnswer {
+        trusted_proxies: Some(posted.trusted_proxies.unwrap_or_default()),
+        access_log: Some(access_log),
+    });
+    let is_unnamed = issue && posted.hostname.trim().is_empty() && ingress.is_some();
     let answer = HttpsAnswer {
         hostname: posted.hostname,
         files,
@@ -88,7 +104,8 @@ pub async fn save(session: Session, Form(posted): Form<Posted>) -> Result<Redire
         redirect: posted.redirect,
     };
     let request = ConfigureApplicationRequest {
-        https: Some(answer),
+        https: (!is_unnamed).then_some(answer),
+        ingress,
         ..Default::default()
     };
     session.api().configure_application(request).await?;

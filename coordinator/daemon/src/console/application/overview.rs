@@ -15,6 +15,9 @@ use quorate_system::clock;
 /// Before this, the page does not offer to interrupt a migration. It is the shortest timeout of a chart.
 const SLOW_STEP_MS: i64 = 5 * 60_000;
 
+/// The earlier changes are on a page of their own.
+const SHOWN_CHANGES: usize = 3;
+
 /// The start page: the application if there is one, and otherwise the clusters.
 pub async fn start(session: Session) -> Response {
     match session.application().await {
@@ -32,6 +35,7 @@ struct Overview {
     consoles: Vec<(String, String)>,
     shared: Option<SharedConsole>,
     may_change: bool,
+    shown_changes: usize,
     session: Session,
 }
 
@@ -58,7 +62,7 @@ pub async fn show(
 ) -> Result<Response, PageError> {
     let app = session.application().await?;
     let may_change = session.may("DeployApplication");
-    if may_change && !app.is_installed() && app.steps.is_empty() {
+    if may_change && !app.is_installed() && app.steps.is_empty() && app.comeback.is_none() {
         let first = match app.takes_licence() && app.licence.is_none() {
             true => "/application/licence",
             false => "/application/settings",
@@ -73,6 +77,7 @@ pub async fn show(
         shared: shared_console(&gate, &headers).await,
         app,
         may_change,
+        shown_changes: SHOWN_CHANGES,
         session,
     };
     Ok(Page::live("Overview", &page).into_response())

@@ -90,13 +90,14 @@ mod tests {
 
     fn entry(chart: &str, group: &str, required: bool) -> Entry<()> {
         let field = Field {
-            path: Vec::new(),
+            path: Default::default(),
             group: group.to_owned(),
             title: "Name".to_owned(),
             description: String::new(),
             kind: Kind::Text,
             required,
             secret: false,
+            generated: false,
             default: Value::Null,
             suggested: Value::Null,
         };

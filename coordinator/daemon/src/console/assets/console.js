@@ -11,6 +11,8 @@
 const STALE_MS = 8000;
 const LIVE = '[data-every="2"]';
 const NO_ANSWER = "The coordinator did not answer. Try again.";
+// What the coordinator has not answered is fetched again after this time.
+const RETRY_MS = 2000;
 const SIGN_IN_ATTEMPTS = 5;
 const parts = new WeakMap();
 // When the coordinator last answered, and when this tab last became visible.
@@ -76,7 +78,7 @@ async function load() {
   } catch {
     root.classList.add("unanswered");
     delete root.dataset.loading;
-    setTimeout(load, 2000);
+    setTimeout(load, RETRY_MS);
   }
 }
 
@@ -96,7 +98,7 @@ addEventListener("popstate", ({ state }) => {
 // The browser may have kept a page of a session that has ended since.
 addEventListener("pageshow", ({ persisted }) => persisted && view.session !== session() && location.reload());
 
-// Changes only what differs, so that focus, selection and scroll positions stay.
+// Changes only what differs, so that focus, selection, scroll positions and opened details stay.
 function morph(old, next) {
   const wanted = [...next.childNodes];
   wanted.forEach((node, at) => {
@@ -107,7 +109,7 @@ function morph(old, next) {
     if (node.nodeType !== Node.ELEMENT_NODE) return present.data !== node.data && (present.data = node.data);
     if (node.matches("[role=search]")) return;
     if (present.dataset.state !== node.dataset.state && parts.has(present)) parts.get(present).due = 0;
-    for (const { name } of [...present.attributes]) if (!node.hasAttribute(name)) present.removeAttribute(name);
+    for (const { name } of [...present.attributes]) if (!node.hasAttribute(name) && name !== "open") present.removeAttribute(name);
     for (const { name, value } of node.attributes) if (present.getAttribute(name) !== value) present.setAttribute(name, value);
     if (!node.dataset.source) morph(present, node);
   });
@@ -126,6 +128,7 @@ async function refresh(element, part) {
     if (asked === source()) morph(element, main);
     if (live) heard = Date.now();
   } catch {
+    part.due = Date.now() + RETRY_MS;
     if (live) heard = 0;
     else element.replaceChildren(Object.assign(document.createElement("p"), { className: "pad", textContent: "The coordinator did not answer." }));
   } finally {

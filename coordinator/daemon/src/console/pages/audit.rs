@@ -6,6 +6,7 @@ use crate::console::view::*;
 use askama::Template;
 use axum::extract::Query;
 use quorate_proto::v1::{AuditEntry, ListAuditRequest};
+use quorate_text::actions;
 use serde::Deserialize;
 
 const SHOWN: usize = 300;
@@ -32,12 +33,8 @@ pub async fn all(session: Session, Query(Search { text }): Query<Search>) -> Sho
     };
     let request = ListAuditRequest { limit };
     let mut entries = answer(session.api().list_audit(request)).await?.entries;
-    let wanted = text.trim().to_lowercase();
-    entries.retain(|it| {
-        [&it.who, &it.what, &it.detail]
-            .iter()
-            .any(|it| it.to_lowercase().contains(&wanted))
-    });
+    let wanted = text.to_lowercase();
+    entries.retain(|entry| has_words(entry, &wanted));
     let more = entries.len() > SHOWN;
     entries.truncate(SHOWN);
     let page = Audit {
@@ -46,4 +43,13 @@ pub async fn all(session: Session, Query(Search { text }): Query<Search>) -> Sho
         more,
     };
     Page::live("Audit log", &page)
+}
+
+/// Whether the entry has each word, in what is stored or in what is shown.
+fn has_words(entry: &AuditEntry, words: &str) -> bool {
+    let AuditEntry {
+        who, what, detail, ..
+    } = entry;
+    let text = format!("{who} {what} {} {detail}", actions::title(what)).to_lowercase();
+    words.split_whitespace().all(|word| text.contains(word))
 }

@@ -5,13 +5,14 @@ use crate::console::page::{Page, Shown};
 use crate::console::session::{Session, answer};
 use crate::console::view::*;
 use askama::Template;
-use axum::extract::Path;
+use axum::extract::{Path, Query};
 use quorate_proto::v1::*;
 use quorate_state::backups::ShowsProgress;
 use quorate_text::{causes, group_by};
+use serde::Deserialize;
 
 /// Checks run on every node, so a larger cluster is checked only on request.
-const MAX_NODES_CHECKED: usize = 100;
+pub const MAX_NODES_CHECKED: usize = 100;
 const SNAPSHOTS_SHOWN: usize = 5;
 
 #[derive(Template)]
@@ -103,25 +104,27 @@ struct Checks {
     now: i64,
 }
 
-pub async fn checks(session: Session, Path(cluster): Path<String>) -> Shown {
+#[derive(Deserialize)]
+pub struct Only {
+    node: Option<String>,
+}
+
+pub async fn checks(
+    session: Session,
+    Path(cluster): Path<String>,
+    Query(only): Query<Only>,
+) -> Shown {
     let request = CheckRequest {
         // An open page asks every minute.
         without_pods: true,
         cluster: cluster.clone(),
     };
-    let lines = answer(session.api().check(request)).await?.lines;
-    let passing = lines.iter().filter(|line| line.passes()).count();
-    let (mut causes, more) = causes::ranked(&lines);
-    for cause in &mut causes {
-        // The button takes the place of the command.
-        let command = cause
-            .repairable
-            .as_deref()
-            .map(quorate_proto::repair::command);
-        if command.as_ref() == Some(&cause.problem.next) {
-            cause.problem.next.clear();
-        }
+    let mut lines = answer(session.api().check(request)).await?.lines;
+    if let Some(node) = &only.node {
+        lines = causes::of_node(&lines, node);
     }
+    let passing = lines.iter().filter(|line| line.passes()).count();
+    let (causes, more) = causes::ranked(&lines);
     let page = Checks {
         cluster,
         passing,

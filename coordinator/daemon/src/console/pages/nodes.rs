@@ -1,13 +1,14 @@
 //! The list of nodes, a node, and its logs.
 
+use super::cluster::MAX_NODES_CHECKED;
 use crate::console::page::{Page, Shown};
 use crate::console::session::{Session, answer};
 use crate::console::view::{self, *};
 use askama::Template;
 use axum::extract::{Path, Query};
 use quorate_proto::v1::*;
+use quorate_text::causes::{self, Cause};
 use serde::Deserialize;
-use std::collections::HashMap;
 
 const PAGE_SIZE: u32 = 100;
 const LOG_LINES: u32 = 500;
@@ -25,21 +26,18 @@ pub struct Filter {
 struct Node {
     info: NodeInfo,
     host: HostFacts,
-    /// `None` if it is in no cluster.
-    status: Option<ClusterNodeStatus>,
 }
 
 impl Node {
-    fn new(info: NodeInfo, status: Option<ClusterNodeStatus>) -> Self {
+    fn new(info: NodeInfo) -> Self {
         Node {
             host: info.host.clone().unwrap_or_default(),
-            status: status.filter(|_| !info.revoked),
             info,
         }
     }
 
     fn badge(&self) -> State {
-        match &self.status {
+        match &self.info.status {
             Some(status) => status.badge(),
             None if self.info.revoked => State::new("dim", "revoked"),
             None if self.info.connected => State::new("good", "connected"),
@@ -52,16 +50,16 @@ impl Node {
     }
 
     fn address(&self) -> &str {
-        let address = self.status.as_ref().map(|it| &it.address);
+        let address = self.info.status.as_ref().map(|it| &it.address);
         address.or(self.host.addresses.first()).map_or("", |it| it)
     }
 
     fn detail(&self) -> &str {
-        self.status.as_ref().map_or("", |it| &it.detail)
+        self.info.status.as_ref().map_or("", |it| &it.detail)
     }
 
     fn version(&self) -> &str {
-        self.status.as_ref().map_or("", |it| &it.version)
+        self.info.status.as_ref().map_or("", |it| &it.version)
     }
 }
 
@@ -83,22 +81,14 @@ pub async fn all(session: Session, Query(filter): Query<Filter>) -> Shown {
         state: filter.state.clone(),
         page_size: PAGE_SIZE,
         page_token: filter.after.clone(),
+        with_status: true,
     };
     let listed = answer(session.api().list_nodes(request)).await?;
     let clusters = session.status("").await?.clusters;
-    let statuses: HashMap<_, _> = clusters
-        .iter()
-        .flat_map(|it| &it.nodes)
-        .map(|it| (&it.name, it))
-        .collect();
-    let node = |info: NodeInfo| {
-        let status = statuses.get(&info.name).map(|it| (*it).clone());
-        Node::new(info, status)
-    };
     let page = Nodes {
         filter,
         clusters: clusters.iter().map(|it| it.name.clone()).collect(),
-        nodes: listed.nodes.into_iter().map(node).collect(),
+        nodes: listed.nodes.into_iter().map(Node::new).collect(),
         counts: listed.counts.unwrap_or_default(),
         next: listed.next_page_token,
     };
@@ -125,11 +115,21 @@ impl Log {
 #[template(path = "node.html")]
 struct NodePage {
     node: Node,
+    causes: Vec<Cause>,
+    /// The node's checks find what its reports do not show, such as the repair of a stopped service.
+    checks_itself: bool,
     log: Log,
     session: Session,
 }
 
 impl NodePage {
+    /// The node's detail, unless a cause says the same.
+    fn detail(&self) -> Option<&str> {
+        let detail = self.node.detail();
+        let is_shown = self.causes.iter().any(|it| it.problem.what == detail);
+        (!detail.is_empty() && !is_shown).then_some(detail)
+    }
+
     fn runs_pods(&self) -> bool {
         self.components().contains(&LogComponent::Kubelet.name())
     }
@@ -161,6 +161,7 @@ impl NodePage {
 pub async fn one(session: Session, Path(name): Path<String>, Query(log): Query<Log>) -> Shown {
     let request = ListNodesRequest {
         name: name.clone(),
+        with_status: true,
         ..Default::default()
     };
     let listed = answer(session.api().list_nodes(request)).await?;
@@ -174,13 +175,14 @@ pub async fn one(session: Session, Path(name): Path<String>, Query(log): Query<L
                 .into(),
         );
     };
-    let nodes = match info.cluster.as_str() {
-        "" => Vec::new(),
-        cluster => session.cluster(cluster).await?.0.nodes,
+    let cluster = match info.cluster.as_str() {
+        "" => ClusterStatus::default(),
+        cluster => session.cluster(cluster).await?.0,
     };
-    let status = nodes.into_iter().find(|node| node.name == name);
     let page = NodePage {
-        node: Node::new(info, status),
+        node: Node::new(info),
+        causes: causes::ranked(&causes::of_node(&cluster.conditions, &name)).0,
+        checks_itself: cluster.nodes.len() <= MAX_NODES_CHECKED,
         log,
         session,
     };

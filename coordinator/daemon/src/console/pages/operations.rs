@@ -6,6 +6,7 @@ use crate::console::timeline::{self, Timeline};
 use crate::console::view::{self, *};
 use askama::Template;
 use axum::extract::Path;
+use quorate_planner::model::StepKind;
 use quorate_proto::v1::*;
 use quorate_system::clock;
 
@@ -31,6 +32,8 @@ struct Operation {
     shown: ShowOperationResponse,
     timeline: Timeline,
     waits: Vec<String>,
+    /// The nodes that the operation has drained before it ended, and that are cordoned now.
+    cordoned: Vec<String>,
     session: Session,
 }
 
@@ -49,16 +52,37 @@ pub async fn one(session: Session, Path(id): Path<String>) -> Shown {
         let mut events = answer(session.api().watch_operation(request)).await?;
         progress = events.message().await?.unwrap_or_default().nodes;
     }
+    let cordoned = cordoned(&session, &operation, &shown.steps).await;
     let timeline = timeline::of(&operation, &shown.steps, &progress, clock::unix_ms());
-    let title = format!("{} of {}", operation.kind, operation.cluster);
+    let title = format!("{} in {}", operation.title(), operation.cluster);
     let page = Operation {
         operation,
         shown,
         timeline,
         waits,
+        cordoned,
         session,
     };
     Page::live(&title, &page)
+}
+
+async fn cordoned(
+    session: &Session,
+    operation: &OperationInfo,
+    steps: &[OperationStep],
+) -> Vec<String> {
+    let drain = StepKind::Drain.properties().description;
+    let drains = Vec::from_iter(steps.iter().filter(|step| step.description == drain));
+    if operation.finished_unix_ms == 0 || drains.is_empty() {
+        return Vec::new();
+    }
+    // The cluster may have been forgotten.
+    let cluster = session.cluster(&operation.cluster).await.ok();
+    let nodes = cluster.into_iter().flat_map(|(cluster, _)| cluster.nodes);
+    let cordoned = nodes.filter(|node| node.cordoned).map(|node| node.name);
+    cordoned
+        .filter(|name| drains.iter().any(|step| step.node == *name))
+        .collect()
 }
 
 impl Operation {

@@ -1,13 +1,16 @@
-//! A cluster's volumes. The script loads them into its page, which therefore never waits for them.
+//! A cluster's volumes, and the form that enlarges one. The script loads the list into the cluster's page, which therefore never waits for it.
 
-use crate::console::page::{Page, Shown};
+use crate::console::page::{Page, PageError, Shown};
 use crate::console::session::{Session, answer};
 use crate::console::view::*;
 use askama::Template;
-use axum::extract::Path;
+use axum::extract::{Form, Path, Query};
+use axum::response::Redirect;
 use quorate_proto::v1::{
-    Code, ListVolumesRequest, ListVolumesResponse, Problem, VolumeLine, VolumeState,
+    Code, GrowVolumeRequest, ListVolumesRequest, ListVolumesResponse, Problem, VolumeLine,
+    VolumeState,
 };
+use serde::Deserialize;
 use std::time::Duration;
 
 /// The call waits much longer for claims that are unknown, and the page asks again anyway.
@@ -20,6 +23,7 @@ struct Volumes {
     cluster: String,
     list: ListVolumesResponse,
     hidden: usize,
+    may_grow: bool,
 }
 
 impl Volumes {
@@ -67,6 +71,50 @@ pub async fn of_cluster(session: Session, Path(cluster): Path<String>) -> Shown 
         cluster,
         list,
         hidden,
+        may_grow: session.may("GrowVolume"),
     };
     Page::new("Volumes", &page)
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub struct Growth {
+    claim: String,
+    size: String,
+}
+
+#[derive(Template)]
+#[template(path = "grow_volume.html")]
+struct GrowForm {
+    line: VolumeLine,
+    session: Session,
+}
+
+pub async fn grow_form(
+    session: Session,
+    Path(cluster): Path<String>,
+    Query(Growth { claim, .. }): Query<Growth>,
+) -> Shown {
+    let request = ListVolumesRequest { cluster };
+    let list = answer(session.api().list_volumes(request)).await?;
+    let is_meant = |it: &VolumeLine| it.claim == claim && it.state() == Some(VolumeState::Bound);
+    let line = list.volumes.into_iter().find(is_meant).ok_or_else(|| {
+        let missing = Problem::new(Code::MissingVolume, "no such claim is bound to a volume");
+        list.unknown.into_iter().next().unwrap_or(missing)
+    })?;
+    Page::new("Enlarge a volume", &GrowForm { line, session })
+}
+
+pub async fn grow(
+    session: Session,
+    Path(cluster): Path<String>,
+    Form(Growth { claim, size }): Form<Growth>,
+) -> Result<Redirect, PageError> {
+    let request = GrowVolumeRequest {
+        cluster: cluster.clone(),
+        claim,
+        size,
+    };
+    answer(session.api().grow_volume(request)).await?;
+    Ok(Redirect::to(&format!("/clusters/{cluster}")))
 }

@@ -6,7 +6,7 @@ use quorate_proto::v1::*;
 use tonic::Code;
 
 #[tokio::test]
-async fn a_denied_call_names_the_method_and_the_user() {
+async fn a_denied_call_names_the_method_the_user_and_the_needed_role() {
     let env = TestEnv::new().await;
     let mut viewer = env.operator(&env.user("eve", "viewer").await).await;
     list_nodes(&mut viewer).await.unwrap();
@@ -17,6 +17,7 @@ async fn a_denied_call_names_the_method_and_the_user() {
     assert_eq!(shown.code, "denied-role");
     assert_eq!(shown.r#where, "CreateToken");
     assert!(shown.what.contains("viewer/eve"));
+    assert!(shown.what.ends_with("needs the role admin or operator"));
 }
 
 #[tokio::test]

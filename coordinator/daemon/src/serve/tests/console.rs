@@ -4,6 +4,8 @@ use crate::testing::*;
 use quorate_pki::TlsMaterial;
 use quorate_proto::v1::*;
 use quorate_spec::charts::testing::chart;
+use quorate_state::ClusterRecord;
+use quorate_store::{Key, Transaction};
 use reqwest::{Client, Method, RequestBuilder};
 use tonic::Status;
 
@@ -275,6 +277,85 @@ async fn text_from_machines_and_addresses_stays_text() {
             page.contains("alert(1)") && !page.contains("<script>"),
             "{path}: {page}"
         );
+    }
+}
+
+async fn with_formed_cluster() -> (TestEnv, Tab) {
+    let env = with_cluster().await;
+    let mut record = ClusterRecord::new("id".into(), quorate_spec::resolve::valid(FILE));
+    record.bootstrap_node = Some("n1".into());
+    env.store().put(Key::cluster("a"), &record).await.unwrap();
+    let tab = Tab::signed_in(&env, &env.admin).await;
+    (env, tab)
+}
+
+#[tokio::test]
+async fn a_mistake_under_add_node_is_shown_beside_its_field() {
+    let (env, tab) = with_formed_cluster().await;
+    for (zone, count, errors) in [
+        ("a zone", "2", [true, false]),
+        ("rack-1", "99999999999", [false, true]),
+        ("rack-1", "251", [false, true]),
+        ("-", "two", [true, true]),
+    ] {
+        let form = format!("roles=etcd&zone={zone}&count={count}");
+        let response = tab
+            .post("/clusters/a/add-node", &form)
+            .send()
+            .await
+            .unwrap();
+        assert_eq!(response.status(), 400);
+        let page = response.text().await.unwrap();
+        assert_eq!(
+            ["zone-error", "count-error"].map(|id| page.contains(id)),
+            errors,
+            "{page}"
+        );
+        for value in [zone, count] {
+            assert!(page.contains(&format!(r#"value="{value}""#)), "{page}");
+        }
+    }
+    assert_eq!(
+        env.audited("create-token").await.len(),
+        1,
+        "only that of n1"
+    );
+}
+
+#[tokio::test]
+async fn a_form_that_cannot_be_read_gets_a_page() {
+    let (_env, tab) = with_formed_cluster().await;
+    for path in WRITES {
+        let response = tab
+            .post(path, "revision=x&copied_elsewhere=x")
+            .send()
+            .await
+            .unwrap();
+        let (status, page) = (response.status(), response.text().await.unwrap());
+        let is_explained = !status.is_client_error() || page.contains("<main");
+        assert!(status != 422 && is_explained, "{path}: {status} {page}");
+    }
+    let (status, page) = tab.get("/nodes/n1?previous=x").await;
+    assert!(
+        status == 400 && page.contains("has a wrong value"),
+        "{page}"
+    );
+}
+
+#[tokio::test]
+async fn the_audit_log_is_searched_in_the_words_that_it_shows() {
+    let (env, tab) = with_formed_cluster().await;
+    // Release 0.5.0 has stored this entry.
+    let old = Transaction::new().audit("admin/root", "sign-user", "a: root for 86400 s");
+    env.store().commit(old).await.unwrap();
+    for (text, is_found) in [
+        ("kubeconfig", true),
+        ("sign-user", true),
+        ("root+Kubeconfig", true),
+        ("drain", false),
+    ] {
+        let page = tab.get(&format!("/audit?text={text}")).await.1;
+        assert_eq!(page.contains(">Kubeconfig</b>"), is_found, "{text}");
     }
 }
 

@@ -1,4 +1,4 @@
-//! Security tests against real listeners with real TLS. docs/security.md lists the guarantees.
+//! Security tests against real listeners with real TLS. docs/security.md has the roles and the threat model.
 
 mod certificates;
 mod floods;

@@ -1,27 +1,30 @@
-//! Streams a node's log to an operator. The coordinator asks the agent for one page at a time and stores nothing.
+//! Streams the log of a node's component or of the application's container. The coordinator asks the agent for one page at a time and stores nothing.
 
+use crate::application::logs::{ContainerLog, REPLY_TIMEOUT};
 use crate::server::status::to_status;
 use crate::server::{Caller, Components};
-use quorate_engine::agents::AgentState;
+use quorate_engine::agents::query::ask;
 use quorate_proto::action::APPLY_MANIFESTS;
-use quorate_proto::coordinators::agent_status;
-use quorate_proto::frozen;
 use quorate_proto::limits::{LOG_LINES, LOG_READERS};
-use quorate_proto::v1::{Code, LogComponent, LogPage, LogQuery, Problem, ReadLogsRequest};
+use quorate_proto::sync::lock;
+use quorate_proto::v1::{
+    Code, LogComponent, LogPage, LogQuery, Problem, ReadApplicationLogsRequest, ReadLogsRequest,
+};
 use quorate_store::{Key, Transaction};
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::{Semaphore, mpsc};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
-/// Longer than the agent waits for journalctl, and shorter than the command line waits for the coordinator.
-const REPLY_TIMEOUT: Duration = Duration::from_secs(25);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a log is followed without a reply. Agents reconnect when they are upgraded and when their session expires.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(60);
+/// The console follows a container's log by asking again. Requests that are closer together than this share one audit entry.
+const SAME_READING: Duration = Duration::from_secs(30);
 /// Cursors of the journal are about 130 bytes long.
 const MAX_CURSOR_BYTES: usize = 512;
 
@@ -30,13 +33,22 @@ pub type Pages = ReceiverStream<Result<LogPage, Status>>;
 pub struct LogReaders {
     permits: Arc<Semaphore>,
     shutdown: CancellationToken,
+    /// When each user last began to follow each container's log.
+    followed: Mutex<BTreeMap<(String, String), Instant>>,
 }
 
 struct Reader {
     parts: Components,
     caller: Arc<Caller>,
-    node: String,
-    query: LogQuery,
+    source: Source,
+    tail: u32,
+    cursor: String,
+}
+
+enum Source {
+    Component(ReadLogsRequest),
+    /// The request chooses another container once this one's pod is gone.
+    Container(ContainerLog, ReadApplicationLogsRequest),
 }
 
 impl LogReaders {
@@ -44,6 +56,7 @@ impl LogReaders {
         LogReaders {
             permits: Arc::new(Semaphore::new(LOG_READERS)),
             shutdown,
+            followed: Mutex::default(),
         }
     }
 
@@ -54,39 +67,75 @@ impl LogReaders {
         request: ReadLogsRequest,
     ) -> Result<Pages, Problem> {
         validate(parts, &request)?;
-        let permit = Arc::clone(&self.permits).try_acquire_owned().map_err(|_| {
-            let what = format!("{LOG_READERS} logs are being read already");
-            Problem::new(Code::ExhaustedLogs, what)
-                .next("stop a `quorate logs -f` that is not needed")
-        })?;
-        let who = caller.identity.to_string();
-        let audit = Transaction::new().audit(&who, "logs", audit_detail(&request));
-        parts.store.commit(audit).await?;
-        let mut reader = Reader {
+        let follow = request.follow;
+        let reader = Reader {
             parts: parts.clone(),
             caller,
-            node: request.node,
-            query: LogQuery {
-                id: 0,
-                component: request.component,
-                tail: request.tail.min(LOG_LINES),
-                previous: request.previous,
-                cursor: request.cursor,
-            },
+            tail: request.tail,
+            cursor: request.cursor.clone(),
+            source: Source::Component(request),
         };
+        self.stream(reader, follow).await
+    }
+
+    pub async fn read_application(
+        &self,
+        parts: &Components,
+        caller: Arc<Caller>,
+        request: ReadApplicationLogsRequest,
+    ) -> Result<Pages, Problem> {
+        let log = parts.application.choose_log(&request).await?;
+        let follow = request.follow;
+        let reader = Reader {
+            parts: parts.clone(),
+            caller,
+            tail: request.tail,
+            cursor: request.cursor.clone(),
+            source: Source::Container(log, request),
+        };
+        self.stream(reader, follow).await
+    }
+
+    async fn audit(&self, reader: &Reader, follow: bool) -> Result<(), Problem> {
+        if !follow || matches!(reader.source, Source::Component(_)) {
+            return reader.audit(follow).await;
+        }
+        let reading = (reader.caller.identity.to_string(), reader.subject());
+        let continues = {
+            let mut followed = lock(&self.followed);
+            followed.retain(|_, asked| asked.elapsed() < SAME_READING);
+            followed.contains_key(&reading)
+        };
+        if !continues {
+            reader.audit(follow).await?;
+        }
+        lock(&self.followed).insert(reading, Instant::now());
+        Ok(())
+    }
+
+    async fn stream(&self, mut reader: Reader, follow: bool) -> Result<Pages, Problem> {
+        validate_cursor(&reader.cursor)?;
+        let permit = Arc::clone(&self.permits).try_acquire_owned().map_err(|_| {
+            let what = format!("{LOG_READERS} logs are being read already");
+            Problem::new(Code::ExhaustedLogs, what).next("stop following a log that is not needed")
+        })?;
+        self.audit(&reader, follow).await?;
         // A reader that resumes after a restart of the coordinator can be back before the agent is.
-        let resumes = request.follow && !reader.query.cursor.is_empty();
-        let first = match resumes {
+        let resumes = follow && !reader.cursor.is_empty();
+        let mut first = match resumes {
             true => LogPage {
-                cursor: reader.query.cursor.clone(),
+                cursor: reader.cursor.clone(),
                 ..LogPage::default()
             },
             false => reader.page().await?,
         };
+        if let Source::Container(log, _) = &reader.source {
+            first.container = Some(log.container.clone());
+        }
         let (sender, pages) = mpsc::channel(1);
         // The channel is empty and its receiver is held here.
         let _ = sender.try_send(Ok(first));
-        if request.follow {
+        if follow {
             let shutdown = self.shutdown.clone();
             tokio::spawn(async move {
                 let _permit = permit;
@@ -103,10 +152,26 @@ impl LogReaders {
 }
 
 impl Reader {
+    fn subject(&self) -> String {
+        match &self.source {
+            Source::Component(it) => format!("{} of {}", it.component().name(), it.node),
+            Source::Container(log, it) if it.previous => format!("previous {}", log.container),
+            Source::Container(log, _) => log.container.to_string(),
+        }
+    }
+
+    async fn audit(&self, follow: bool) -> Result<(), Problem> {
+        let detail = self.subject() + if follow { ", followed" } else { "" };
+        let who = self.caller.identity.to_string();
+        let audit = Transaction::new().audit(&who, "logs", detail);
+        self.parts.store.commit(audit).await?;
+        Ok(())
+    }
+
     /// Returns the reason why it cannot continue.
     async fn follow(&mut self, to: &mpsc::Sender<Result<LogPage, Status>>) -> Problem {
         // If the log was empty there is no cursor, and everything in it is new.
-        self.query.tail = LOG_LINES;
+        self.tail = LOG_LINES;
         let mut answered = Instant::now();
         loop {
             sleep(POLL_INTERVAL).await;
@@ -114,54 +179,91 @@ impl Reader {
                 let what = "your certificate has expired or was revoked";
                 return Problem::new(Code::UnauthenticatedCertificate, what);
             }
-            match self.page().await {
+            let page = match self.page().await {
+                Err(gone) if gone.code == Code::LogAbsent => self.replace(gone).await,
+                Ok(page) if page.lines.is_empty() => self.leave_init_container(page).await,
+                page => page,
+            };
+            match page {
                 Ok(page) => {
-                    if !page.lines.is_empty() {
+                    if !page.lines.is_empty() || page.container.is_some() {
                         // The caller of this function notices a reader that has left.
                         let _ = to.send(Ok(page)).await;
                     }
                     answered = Instant::now();
                 }
                 Err(problem)
-                    if problem.code == Code::AgentAway
+                    if (problem.code == Code::AgentAway || problem.code == Code::LogAbsent)
                         && answered.elapsed() < RECONNECT_TIMEOUT => {}
                 Err(problem) => return problem,
             }
         }
     }
 
+    /// Turns to the pod that has replaced the one whose log is `gone`.
+    async fn replace(&mut self, gone: Problem) -> Result<LogPage, Problem> {
+        self.turn(|_, _| true).await?.ok_or(gone)
+    }
+
+    /// Turns from an init container that has nothing more to say to the container that runs after it.
+    async fn leave_init_container(&mut self, empty: LogPage) -> Result<LogPage, Problem> {
+        if !matches!(&self.source, Source::Container(log, _) if log.is_init) {
+            return Ok(empty);
+        }
+        let is_next = |old: &ContainerLog, new: &ContainerLog| {
+            new.container.pod == old.container.pod && !new.has_completed
+        };
+        Ok(self.turn(is_next).await?.unwrap_or(empty))
+    }
+
+    /// Turns to the container that the request means by now, if it is another one and `accepts` the change. Returns a page that names it.
+    async fn turn(
+        &mut self,
+        accepts: impl Fn(&ContainerLog, &ContainerLog) -> bool,
+    ) -> Result<Option<LogPage>, Problem> {
+        let Source::Container(log, request) = &mut self.source else {
+            return Ok(None);
+        };
+        let chosen = self.parts.application.choose_log(request).await.ok();
+        let is_other = |new: &ContainerLog| new.container != log.container || new.node != log.node;
+        let Some(new) = chosen.filter(|new| is_other(new) && accepts(log, new)) else {
+            return Ok(None);
+        };
+        let container = Some(new.container.clone());
+        *log = new;
+        self.cursor.clear();
+        self.audit(true).await?;
+        Ok(Some(LogPage {
+            container,
+            ..LogPage::default()
+        }))
+    }
+
     async fn page(&mut self) -> Result<LogPage, Problem> {
-        let page = page(&self.parts, &self.node, self.query.clone()).await?;
-        self.query.cursor.clone_from(&page.cursor);
+        let tail = self.tail.min(LOG_LINES);
+        let page = match &self.source {
+            Source::Component(request) => {
+                let query = LogQuery {
+                    component: request.component,
+                    tail,
+                    previous: request.previous,
+                    cursor: self.cursor.clone(),
+                    ..LogQuery::default()
+                };
+                page(&self.parts, &request.node, query).await?
+            }
+            Source::Container(log, _) => {
+                let application = &self.parts.application;
+                application.log_page(log, tail, &self.cursor).await?
+            }
+        };
+        self.cursor.clone_from(&page.cursor);
         Ok(page)
     }
 }
 
 pub async fn page(parts: &Components, node: &str, query: LogQuery) -> Result<LogPage, Problem> {
-    // A query is no order, so it does not pass the engine's gate.
-    if let Some(agent) = parts
-        .engine
-        .agent(node)
-        .filter(AgentState::is_other_version)
-    {
-        return Err(frozen::other_agent(node, &agent.version));
-    }
-    let reply = parts
-        .sessions
-        .query_logs(node, query)
-        .map_err(|error| away(node, error.to_string()))?;
-    let reply = match timeout(REPLY_TIMEOUT, reply).await {
-        Ok(Ok(reply)) => reply,
-        Ok(Err(_)) => return Err(away(node, "the node disconnected".to_owned())),
-        Err(_) => {
-            let seconds = REPLY_TIMEOUT.as_secs();
-            return Err(away(node, format!("it did not answer within {seconds} s")));
-        }
-    };
-    if let Some(mut problem) = reply.problem {
-        problem.insert_node_name(node);
-        return Err(problem.at(node));
-    }
+    let reply = ask(&*parts.engine.shared.agents, node, query, REPLY_TIMEOUT).await?;
     let mut page = reply.page.unwrap_or_default();
     // The agent does not have the application's secrets, which the kubelet may quote.
     let secrets = parts.application.secrets()?;
@@ -199,26 +301,14 @@ fn validate(parts: &Components, request: &ReadLogsRequest) -> Result<(), Problem
         )
         .next("install the same version of quorate on both sides"));
     }
-    let cursor = &request.cursor;
+    Ok(())
+}
+
+fn validate_cursor(cursor: &str) -> Result<(), Problem> {
     if cursor.len() > MAX_CURSOR_BYTES || !cursor.bytes().all(|byte| byte.is_ascii_graphic()) {
         return Err(Problem::new(Code::InvalidLogs, "the cursor is not valid"));
     }
     Ok(())
-}
-
-fn audit_detail(request: &ReadLogsRequest) -> String {
-    let component = request.component().name();
-    let follow = if request.follow { ", followed" } else { "" };
-    format!("{component} of {}{follow}", request.node)
-}
-
-fn away(node: &str, cause: String) -> Problem {
-    Problem::new(Code::AgentAway, format!("cannot reach the agent of {node}"))
-        .because(cause)
-        .next(format!(
-            "check that the machine is up; then, {}",
-            agent_status(node)
-        ))
 }
 
 fn stopping() -> Problem {

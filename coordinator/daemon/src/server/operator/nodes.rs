@@ -45,14 +45,27 @@ pub fn list(parts: &Components, request: &ListNodesRequest) -> Result<ListNodesR
     nodes.retain(|node| (node.name.as_str(), node.id.as_str()) > after);
     let size = pagination::size(request.page_size, pagination::NODES);
     let position = |node: &NodeRecord| pagination::token(&node.name, &node.id);
+    let next_page_token = pagination::cut(&mut nodes, size, position);
+    let mut nodes = Vec::from_iter(nodes.into_iter().map(|node| info(parts, home(&node), node)));
+    if request.with_status {
+        add_statuses(parts, &mut nodes)?;
+    }
     Ok(ListNodesResponse {
-        next_page_token: pagination::cut(&mut nodes, size, position),
+        next_page_token,
         counts: Some(counts),
-        nodes: nodes
-            .into_iter()
-            .map(|node| info(parts, home(&node), node))
-            .collect(),
+        nodes,
     })
+}
+
+fn add_statuses(parts: &Components, nodes: &mut [NodeInfo]) -> Result<(), Problem> {
+    let placed = nodes.iter_mut().filter(|node| !node.cluster.is_empty());
+    for (cluster, nodes) in quorate_text::group_by(placed, |node| node.cluster.clone()) {
+        let mut statuses = parts.engine.node_statuses(&cluster)?;
+        for node in nodes {
+            node.status = statuses.remove(&node.name);
+        }
+    }
+    Ok(())
 }
 
 fn matches_filter(request: &ListNodesRequest, home: Option<&NodePlacement>) -> bool {

@@ -1,17 +1,27 @@
-//! Gathers a support bundle from the coordinator and the nodes. It needs neither Kubernetes nor etcd to work.
+//! Gathers a support bundle from the coordinator, the nodes and the `application`. It needs neither Kubernetes nor etcd to work.
+//!
+//! The other modules are pure. `report` has what is known of the application, `errors` picks the telling lines of its logs, `signs` finds
+//! likely causes in both, `describe` words the rest, and `summary` puts it all in order.
 
+mod application;
 mod archive;
+mod describe;
+mod errors;
+mod report;
+mod signs;
 mod summary;
 
 use super::{certificates, logs, nodes};
+use crate::application::is_admin;
 use crate::server::Components;
 use archive::Files;
 use quorate_proto::limits::ARTIFACT_CHUNK_BYTES;
+use quorate_proto::mask::Secrets;
 use quorate_proto::v1::*;
 use quorate_store::Transaction;
-use quorate_system::clock;
-use quorate_text::json;
-use std::collections::BTreeSet;
+use quorate_system::{clock, log};
+use quorate_text::{clean_output, json};
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use summary::Evidence;
 use tokio::sync::Semaphore;
@@ -27,6 +37,7 @@ const NODES_AT_ONCE: usize = 16;
 const ALL_NODES_BYTES: usize = 64 * 1024 * 1024;
 const NODE_BYTES: usize = 4 * 1024 * 1024;
 const COORDINATOR_BYTES: usize = 16 * 1024 * 1024;
+const APPLICATION_BYTES: usize = 32 * 1024 * 1024;
 const LOG_LINES: u32 = 2_000;
 /// The newest operations, whose steps are included.
 const OPERATIONS: usize = 10;
@@ -47,34 +58,40 @@ pub async fn create(
         )
         .next("try again in a minute")
     })?;
-    let (mut evidence, mut files) = of_coordinator(parts, who, &request.cluster).await?;
+    let (mut evidence, files) = of_coordinator(parts, who, &request.cluster).await?;
     let (asked, others) = choose(&evidence, &request.nodes)?;
     evidence.not_asked = others;
     let audit = Transaction::new().audit(who, "support-bundle", format!("{} nodes", asked.len()));
     parts.store.commit(audit).await?;
     let mut secrets = parts.application.secrets()?;
     secrets.declare_all(parts.engine.known_secrets()?);
-    files = files.finish(&secrets, COORDINATOR_BYTES);
+    // The nodes' files have the warning events of all pods, so they need these too, whoever asks.
+    parts.application.add_undeclared(&mut secrets)?;
 
-    let budget = NODE_BYTES.min(ALL_NODES_BYTES / asked.len().max(1));
-    let mut waiting = asked.into_iter();
-    let mut tasks = JoinSet::new();
     let deadline = Instant::now() + TIMEOUT;
-    loop {
-        for node in waiting.by_ref().take(NODES_AT_ONCE - tasks.len()) {
-            tasks.spawn(of_node(parts.clone(), node, deadline));
-        }
-        let Some(done) = tasks.join_next().await else {
-            break;
-        };
-        let (node, found, problem) = done.map_err(Problem::internal)?;
-        files.append(&format!("nodes/{node}/"), found.finish(&secrets, budget));
-        evidence.incomplete.extend(problem.map(|it| (node, it)));
+    let (application, nodes) = tokio::join!(
+        application::gather(parts, who, &request.cluster, deadline),
+        of_nodes(parts, asked, &secrets, deadline)
+    );
+    let (node_files, incomplete) = nodes?;
+    evidence.incomplete = incomplete;
+    let (report, of_application) = application?.unzip();
+    if let Some(report) = &report {
+        report.add_undeclared(&mut secrets);
     }
+    evidence.application = report;
+    let mut rest = Files::default();
+    let of_application = of_application.unwrap_or_default();
+    rest.append(
+        "application/",
+        of_application.finish(&secrets, APPLICATION_BYTES),
+    );
+    rest.append("", files.finish(&secrets, COORDINATOR_BYTES));
+    rest.append("nodes/", node_files);
     let mut all = Files::default();
     all.add("summary.txt", summary::text(&evidence, clock::unix_ms()));
     let mut all = all.finish(&secrets, NODE_BYTES);
-    all.append("", files);
+    all.append("", rest);
     let packed = tokio::task::spawn_blocking(move || all.pack(clock::unix())).await;
     let packed = packed
         .map_err(Problem::internal)?
@@ -142,7 +159,19 @@ async fn of_coordinator(
             json::pretty(&steps),
         );
     }
+    files.add("coordinator.log", clean_output(&log::recent()));
+    // The bundle must not depend on settings that cannot be read.
+    let notifications = is_admin(who)
+        .then(|| parts.notifications.status().ok())
+        .flatten();
+    if let Some(notifications) = &notifications {
+        files.add(
+            "notifications.json",
+            json::pretty(&json::document(notifications)?),
+        );
+    }
     let evidence = Evidence {
+        notifications,
         status,
         checks: checks.lines,
         nodes: nodes.nodes,
@@ -178,6 +207,31 @@ fn choose(evidence: &Evidence, wanted: &[String]) -> Result<(Vec<String>, usize)
         nodes.iter().map(|it| it.name.clone()).collect(),
         all - nodes.len(),
     ))
+}
+
+/// Returns the nodes' files, and why some are missing.
+async fn of_nodes(
+    parts: &Components,
+    asked: Vec<String>,
+    secrets: &Secrets,
+    deadline: Instant,
+) -> Result<(Files, BTreeMap<String, Problem>), Problem> {
+    let budget = NODE_BYTES.min(ALL_NODES_BYTES / asked.len().max(1));
+    let mut waiting = asked.into_iter();
+    let mut tasks = JoinSet::new();
+    let mut files = Files::default();
+    let mut incomplete = BTreeMap::new();
+    loop {
+        for node in waiting.by_ref().take(NODES_AT_ONCE - tasks.len()) {
+            tasks.spawn(of_node(parts.clone(), node, deadline));
+        }
+        let Some(done) = tasks.join_next().await else {
+            return Ok((files, incomplete));
+        };
+        let (node, found, problem) = done.map_err(Problem::internal)?;
+        files.append(&format!("{node}/"), found.finish(secrets, budget));
+        incomplete.extend(problem.map(|it| (node, it)));
+    }
 }
 
 /// Returns what has arrived, and why the rest has not. Logs do not depend on an order, so they also come from a node whose disk is full.

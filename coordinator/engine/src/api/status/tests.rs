@@ -136,3 +136,17 @@ async fn a_deleted_node_object_degrades_and_has_a_repair() {
         Some(RepairKind::RestartKubelet)
     );
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_node_without_its_kubelet_is_not_ready_before_kubernetes_notices() {
+    let (world, _, engine) = unformed(&THREE);
+    converge(&engine, kubeadm_file(2, "")).await;
+    edit_node(&world, "n3", |node| node.kubeadm.run_kubelet(false));
+    sleep_secs(7).await;
+    let reported = status(&engine).await;
+    let states = Vec::from_iter(reported.nodes.iter().map(|it| (it.ready, it.failing)));
+    assert_eq!(states, [(true, false), (true, false), (false, true)]);
+    let cause = reported.conditions[0].problem().unwrap();
+    assert_eq!(reported.nodes[2].detail, cause.what);
+    assert_eq!(engine.node_statuses("c").unwrap()["n3"], reported.nodes[2]);
+}

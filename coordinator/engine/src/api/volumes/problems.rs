@@ -20,10 +20,10 @@ pub fn lines_with_problems(volumes: &Volumes<'_>) -> Vec<VolumeLine> {
 }
 
 /// The problems of all claims, with the fatal ones first.
-pub fn all(volumes: &Volumes<'_>) -> Vec<Problem> {
+pub fn all(volumes: &Volumes<'_>, has_application: bool) -> Vec<Problem> {
     let claims = volumes.cx.facts.volumes.claims().iter();
     let mut problems = Vec::from_iter(claims.flat_map(|claim| of_claim(volumes, claim)));
-    problems.extend(without_backups(volumes));
+    problems.extend(without_backups(volumes, has_application));
     problems.sort_by_key(|problem| !is_fatal(problem));
     problems
 }
@@ -129,7 +129,7 @@ fn unserved(volumes: &Volumes<'_>, claim: &Claim) -> Option<Problem> {
 }
 
 /// One problem for all claims of a cluster that has no `backups`.
-fn without_backups(volumes: &Volumes<'_>) -> Option<Problem> {
+fn without_backups(volumes: &Volumes<'_>, has_application: bool) -> Option<Problem> {
     let record = volumes.record;
     let on_disks = backups::bound(volumes.cx).filter(|it| it.source != VolumeSource::Elsewhere);
     let names = Vec::from_iter(on_disks.map(|claim| &claim.name));
@@ -139,9 +139,10 @@ fn without_backups(volumes: &Volumes<'_>) -> Option<Problem> {
         Problem::new(Code::VolumeBackupsOff, what)
             .at(&record.name)
             .because("it is on the nodes' disks, and is lost with them")
-            .next(
-                "for an application: quorate application backups --help\notherwise add the section `backups` to the cluster file: man quorate-backups",
-            )
+            .next(match has_application {
+                true => "set up backups in the console, or see: quorate application backups --help",
+                false => "add the section `backups` to the cluster file: man quorate-backups",
+            })
     })
 }
 

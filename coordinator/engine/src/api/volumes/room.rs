@@ -17,11 +17,32 @@ pub fn outgrown(volumes: &Volumes<'_>, claim: &Claim) -> Option<Problem> {
     let place = volumes.place(claim)?;
     let used = volumes.usage(&place)?.0?;
     (used > claim.requested_bytes).then(|| {
-        let what = format!("{} uses {} on {}, and has asked for {}", claim.name, bytes(used), place.node, bytes(claim.requested_bytes));
+        let what = format!(
+            "{} uses {} on {}, and has asked for {}",
+            claim.name,
+            bytes(used),
+            place.node,
+            bytes(claim.requested_bytes)
+        );
         Problem::new(Code::VolumeOutgrown, what)
             .because("a volume is limited only by its disk")
-            .next("delete data that you do not need, and make sure that the disk has room for the rest")
+            .next(advice_on_growth(claim, &volumes.record.name))
     })
+}
+
+/// The class of a volume that quorate has not made may not let it grow.
+fn advice_on_growth(claim: &Claim, cluster: &str) -> String {
+    let name = &claim.name;
+    match claim.source == VolumeSource::Own {
+        true => format!("raise its size in the chart's settings, or with Enlarge under Volumes in the console, or: quorate volume grow {name} SIZE --cluster {cluster}"),
+        false => "delete data that you do not need, or enlarge the claim if its storage class allows that".to_owned(),
+    }
+}
+
+/// What the volume uses together with what its disk has free.
+pub fn largest_size(volumes: &Volumes<'_>, claim: &Claim) -> Option<u64> {
+    let (used, disk) = volumes.usage(&volumes.place(claim)?)?;
+    (size(&disk) > 0).then_some(used?.saturating_add(disk.free_bytes))
 }
 
 /// The volume is full, or it fills its disk.

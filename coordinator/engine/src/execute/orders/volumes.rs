@@ -32,6 +32,7 @@ pub fn change_claims(changes: &[ClaimChange]) -> Action {
             }),
             ClaimChange::Provision(new, place) => order.provision.push(claim_at(new, Some(place))),
             ClaimChange::Reschedule(stuck) => order.reschedule.push(claim(stuck)),
+            ClaimChange::Grow(grown) => order.grow.push(claim(grown)),
             ClaimChange::Forget(deleted) => order.forget.push(claim(deleted)),
         }
     }
@@ -136,8 +137,7 @@ fn claim(claim: &Claim) -> v1::Claim {
             after_restore: hold.after_restore,
             stopped: hold.stopped,
         }),
-        refusal: String::new(),
-        definition: String::new(),
+        ..v1::Claim::default()
     }
 }
 

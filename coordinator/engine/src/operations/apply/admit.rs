@@ -1,6 +1,6 @@
 //! Stores a cluster file as the desired state, unless the cluster has changed since the plan was made.
 
-use super::{installer, resolve};
+use super::{installer, resolve, restore};
 use crate::operations::admission::{self, Admission};
 use crate::operations::refusals::{combine_for_file, outdated_plan};
 use quorate_planner::model::{ActiveOperation, Balancing, Outcome};
@@ -65,6 +65,9 @@ pub async fn begin(
             shared
                 .without_work(name, source)?
                 .audit(admission.caller, "restore-cluster", detail);
+        if let Some(settings) = restore::notifications(shared, &it) {
+            source = source.put(Key::notifications(), &settings);
+        }
     }
     let revision = entry.map_or(0, |e| e.value.revision);
     let repair = proposal

@@ -10,7 +10,9 @@ pub fn lines(old: &ClusterRecord, record: &ClusterRecord, work: &DesiredUpdate) 
     let mut lines = settings::diff(&old.spec, &record.spec);
     if work.is_empty() {
         let none = "Nothing to do on the nodes: none of them has to be updated. apply only stores these settings.";
-        lines.extend((!lines.is_empty()).then(|| none.to_owned()));
+        // Traefik's settings take effect through its add-on.
+        let is_only_stored = !lines.is_empty() && old.spec.manifests == record.spec.manifests;
+        lines.extend(is_only_stored.then(|| none.to_owned()));
         return lines;
     }
     let mut nodes: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();

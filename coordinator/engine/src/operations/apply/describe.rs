@@ -12,7 +12,7 @@ use quorate_planner::safety::quorum;
 use quorate_planner::{health, predict, round};
 use quorate_proto::v1::{PlanRequest, PlanResponse, Problem, Severity, ZoneEffect};
 use quorate_spec::{APPLICATION, Spec, SpecNode, apt};
-use quorate_state::pending_settings;
+use quorate_state::{pending_settings, services};
 use quorate_system::clock;
 use std::collections::BTreeMap;
 
@@ -31,7 +31,9 @@ pub async fn plan(
         }
     };
     let deleted = proposal.deleted(admission).await?;
-    let dropped = Dropped::find(admission, &proposal).await;
+    let is_setting =
+        services::keeps_version(&shared.store, &proposal.record.name, &request.attachments);
+    let dropped = Dropped::find(admission, &proposal, is_setting).await;
     let record = &proposal.record;
     let Observation { desired, facts, .. } = &proposal.observation;
     let now = proposal.observation.now;
@@ -87,7 +89,7 @@ pub async fn plan(
         stages,
         changes: [proposal.changes.clone(), dropped.changes].concat(),
         warnings,
-        refusals: proposal.refusals.clone(),
+        refusals: [proposal.refusals.clone(), dropped.refusals].concat(),
         quorum,
         zones: zone_effects(desired),
         availability: Some(availability::planned(desired, &around)),

@@ -1,7 +1,7 @@
-//! Names the objects that a change of the charts deletes. Only Helm can tell, so a control plane is asked.
+//! Says what a change of the charts deletes or resizes, and refuses what would fail. Only Helm can tell, so a control plane is asked.
 
 use super::resolve::Proposal;
-use super::viewers;
+use super::{resizes, viewers};
 use crate::execute::orders;
 use crate::execute::query;
 use crate::operations::admission::Admission;
@@ -27,10 +27,12 @@ const WITHHELD: &str = "preview";
 pub struct Dropped {
     pub changes: Vec<String>,
     pub warnings: Vec<String>,
+    pub refusals: Vec<Problem>,
 }
 
 impl Dropped {
-    pub async fn find(admission: &Admission<'_>, proposal: &Proposal) -> Self {
+    /// `is_setting` says that a customer changes the settings of the version that runs.
+    pub async fn find(admission: &Admission<'_>, proposal: &Proposal, is_setting: bool) -> Self {
         let mut dropped = Dropped::default();
         // Which charts differ would confirm a viewer's guess.
         let is_asked = !admission.is_reviewed
@@ -54,19 +56,33 @@ impl Dropped {
         );
         match preview(admission.shared, stored, &via.0, changed).await {
             Ok(previews) => {
+                // A claim may be larger than its chart says without any change, so the stored charts are asked for their sizes too.
+                let mut shrinking = stored.spec.manifests.clone();
+                shrinking.retain(|old| is_setting && previews.iter().any(|it| it.release == old.name && resizes::may_shrink(it)));
+                let before = match shrinking.is_empty() {
+                    true => Vec::new(),
+                    false => preview(admission.shared, stored, &via.0, shrinking).await.unwrap_or_default(),
+                };
                 for preview in previews {
                     let title = titles.get(&preview.release).unwrap_or(&preview.release);
                     dropped.describe(title, &preview);
+                    let before = before.iter().find(|it| it.release == preview.release);
+                    dropped.changes.extend(resizes::changes(&preview, before));
+                    dropped.warnings.extend(resizes::warnings(title, &preview, before));
+                    dropped.refusals.extend(resizes::refusals(&preview, before).map(|it| it.at(title)));
                 }
             }
             Err(problem) => dropped.warnings.push(format!(
-                "{via} cannot tell which objects the change of the charts deletes: {}",
+                "{via} cannot tell which objects the change of the charts deletes, or whether Kubernetes accepts it: {}",
                 problem.what
             )),
         }
         let secrets = Secrets::of_addons(&stored.spec.manifests);
         for line in dropped.changes.iter_mut().chain(&mut dropped.warnings) {
             *line = secrets.mask(line);
+        }
+        for refusal in &mut dropped.refusals {
+            refusal.what = secrets.mask(&refusal.what);
         }
         dropped
     }

@@ -4,6 +4,7 @@ use quorate_planner::model::{Publishing, Time};
 use quorate_proto::entrances::{TRAEFIK_PORTS, TRAEFIK_SERVICE};
 use quorate_proto::v1::{Code, Problem};
 use quorate_spec::Spec;
+use quorate_spec::traefik::version;
 use quorate_state::{ClusterRecord, services};
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -72,6 +73,7 @@ pub fn warnings(old: Option<&ClusterRecord>, new: &ClusterRecord) -> Vec<String>
             summary.issuer
         ));
     }
+    warnings.extend(older_traefik(&new.spec));
     let Some(old) = old else {
         return warnings;
     };
@@ -88,12 +90,17 @@ pub fn warnings(old: Option<&ClusterRecord>, new: &ClusterRecord) -> Vec<String>
         && old.spec.redirected_host().is_none()
     {
         warnings.push(format!(
-            "visitors of http://{host} are sent to HTTPS from now on, and must trust its certificate; if a proxy in front ends TLS and forwards to port 80, set https.redirect to false"
+            "visitors of http://{host} are sent to HTTPS from now on, and must trust its certificate; if a proxy in front ends TLS and forwards to port 80, list it in ingress.trustedProxies"
         ));
     }
     if old.spec.has_traefik && !old.may_replace_traefik && old.spec != new.spec {
         warnings.push(
             "Traefik's pods are replaced once, so that they no longer trust other pods; that ends long connections".to_owned(),
+        );
+    }
+    if old.spec.has_traefik && new.spec.has_traefik && changes_traefik(&old.spec, &new.spec) {
+        warnings.push(
+            "Traefik's pods are replaced one at a time for its new version or settings; that ends long connections".to_owned(),
         );
     }
     let is_served = old.services.iter().any(|it| !it.ports.is_empty());
@@ -108,4 +115,20 @@ pub fn warnings(old: Option<&ClusterRecord>, new: &ClusterRecord) -> Vec<String>
         );
     }
     warnings
+}
+
+/// To name the version that already runs changes no pod.
+fn changes_traefik(old: &Spec, new: &Spec) -> bool {
+    old.traefik_image() != new.traefik_image()
+        || old.ingress.trusted_proxies != new.ingress.trusted_proxies
+        || old.ingress.arguments != new.ingress.arguments
+}
+
+fn older_traefik(spec: &Spec) -> Option<String> {
+    let image = spec.traefik_image()?;
+    let pinned = version::PINNED;
+    let is_older = version::of_image(image) < version::of_image(pinned);
+    (is_older && spec.ingress.version.is_none()).then(|| {
+        format!("Traefik keeps the image {image}, because the artifacts lack {pinned}; add that image, or set ingress.version if the nodes can pull it")
+    })
 }

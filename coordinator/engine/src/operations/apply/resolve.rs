@@ -104,6 +104,8 @@ pub fn evaluate(
     let mut warnings = std::mem::take(&mut file.warnings);
     let tolerated = file.mistakes.iter();
     warnings.extend(tolerated.map(|it| format!("{} ({}); {}", it.what, it.r#where, it.next)));
+    let earlier = stored.map(|old| &old.spec);
+    images::choose_traefik(&mut file.spec, earlier, &*shared.artifacts);
     let mut refusals = complete(shared, formed, &mut file.spec, &mut warnings);
     refusals.extend(ineligible_nodes(shared, admission.caller, &file.spec));
     // An application gets no such warning, because its customer has no other machines.

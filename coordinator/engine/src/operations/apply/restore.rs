@@ -9,6 +9,7 @@ use quorate_spec::Spec;
 use quorate_state::ClusterRecord;
 use quorate_state::backups::Origin;
 use quorate_state::records::{IsolationRecord, KeysRecord};
+use quorate_store::Key;
 use quorate_text::names::named;
 use std::collections::BTreeSet;
 use ulid::Ulid;
@@ -133,6 +134,13 @@ fn key_rotation(restore: &Restore) -> Option<KeyRotation> {
         pods_since: None,
         ..serde_json::from_str::<KeyRotation>(&restore.key_rotation).ok()?
     })
+}
+
+/// The lost site's settings of notifications. A rehearsal gets none, and a coordinator that has its own keeps those.
+pub fn notifications(shared: &Shared, restore: &Restore) -> Option<serde_json::Value> {
+    let has_own = shared.store.revision_of(&Key::notifications()).is_some();
+    let settings = serde_json::from_str(&restore.notifications).ok();
+    settings.filter(|_| !restore.rehearsal && !has_own)
 }
 
 pub fn warnings(restore: &Restore, spec: &Spec, lost: Option<&ClusterRecord>) -> Vec<String> {

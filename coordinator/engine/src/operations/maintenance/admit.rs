@@ -9,10 +9,12 @@ use quorate_planner::model::{
     ActiveOperation, DesiredNode, Inputs, MaintainedNode, Maintenance, MaintenanceStage,
     NodeMaintenance, NodeName, Time, WaitReason,
 };
+use quorate_planner::operations::maintenance::is_drained_for_reboot;
 use quorate_planner::safety::outage::{downtime, schedulable_workers};
 use quorate_proto::v1::{ApplyResponse, Code, MaintenanceAction, MaintenanceRequest, Problem};
 use quorate_state::{ClusterRecord, OperationKind};
 use quorate_store::Entry;
+use quorate_text::names::named;
 use std::collections::BTreeSet;
 
 pub struct Proposal {
@@ -94,6 +96,7 @@ pub fn evaluate(
         }
     }
     warnings.extend(coordinator_warning(&seen, &nodes).filter(|_| action.may_reboot()));
+    warnings.extend(last_node_warning(&seen, action, &nodes));
     let maintenance = NodeMaintenance {
         accept_downtime: request.accept_downtime,
         without_storage: request.without_storage,
@@ -157,6 +160,35 @@ fn batches(seen: Inputs<'_>, nodes: Vec<&DesiredNode>) -> Vec<Vec<MaintainedNode
     batches
         .map(|it| it.into_iter().map(maintained).collect())
         .collect()
+}
+
+/// Warns if the evicted pods have nowhere to go.
+fn last_node_warning(
+    seen: &Observation,
+    action: Maintenance,
+    nodes: &[&DesiredNode],
+) -> Option<String> {
+    let chosen = BTreeSet::from_iter(nodes.iter().map(|node| &node.name));
+    let workers = Vec::from_iter(schedulable_workers(seen.inputs()));
+    if !workers.iter().all(|node| chosen.contains(&node.name)) {
+        return None;
+    }
+    let names = named(&Vec::from_iter(workers.iter().map(|node| &node.name)));
+    match workers[..] {
+        [] => None,
+        [_] if action == Maintenance::Drain => Some(format!(
+            "{names} is the last node that takes pods, so the evicted pods stay down until it is uncordoned"
+        )),
+        _ if action == Maintenance::Drain => Some(format!(
+            "{names} are the last nodes that take pods, so the evicted pods stay down until one is uncordoned"
+        )),
+        [only] if action.may_reboot() && is_drained_for_reboot(&seen.desired, only) => {
+            Some(format!(
+                "{names} is the last node that takes pods, so the evicted pods stay down until it is back"
+            ))
+        }
+        _ => None,
+    }
 }
 
 fn coordinator_warning(seen: &Observation, nodes: &[&DesiredNode]) -> Option<String> {

@@ -2,7 +2,8 @@ use crate::api::Engine;
 use crate::testing::World;
 use crate::tests::*;
 use quorate_proto::v1::order::Action;
-use quorate_proto::v1::{MaintenanceAction, MaintenanceRequest, Order};
+use quorate_proto::v1::{MaintenanceAction, MaintenanceRequest, Order, WatchOperationRequest};
+use tokio_stream::StreamExt;
 
 const FOUR: [&str; 4] = ["n1", "n2", "n3", "n4"];
 
@@ -201,4 +202,76 @@ async fn a_node_that_crashes_during_its_failed_drain_is_uncordoned() {
     edit_node(&world, "n4", |node| node.boots += 1);
     done(&engine, &operation).await;
     assert!(!is_cordoned(&world, "n4") && count_orders(&world, "reboot") == 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_drain_names_its_node_while_it_waits_and_its_cordon_when_it_is_cancelled() {
+    let (world, store, engine) = bootstrap(World::new(&FOUR), cluster("")).await;
+    edit_nodes(&world, &FOUR, |node| node.hangs_at = Some("drain-node"));
+    let id = begin(&engine, MaintenanceAction::Drain, &["n4"]).await;
+    sleep_secs(2).await;
+    let request = WatchOperationRequest { id: id.clone() };
+    let events = engine.watch_operation(WHO, request).await.expect("watched");
+    let first = Box::pin(events).next().await.expect("an event");
+    let nodes = first.expect("no error").nodes;
+    let active = nodes.iter().filter(|node| node.activity.is_some());
+    assert_eq!(Vec::from_iter(active.map(|node| &node.node)), ["n4"]);
+
+    cancel_operation(&engine, &id).await;
+    let next = ends(&engine, &id, "cancelled").await.next;
+    assert_contains(&next, "n4 stays cordoned");
+    assert_contains(&next, "quorate node uncordon n4");
+    assert!(!next.contains("remove"), "{next}");
+
+    assert_eq!(list_operations(&engine).await[0].subject, "n4");
+    let audit = store.audit(100).expect("the audit log");
+    for what in ["node-drain", "operation-cancel", "operation-end"] {
+        let entry = audit.iter().find(|it| it.1.what == what).expect("an entry");
+        assert_contains(&entry.1.detail, "n4 in c");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_plan_warns_of_a_drain_of_the_last_node_that_takes_pods() {
+    let (_world, _, engine) = bootstrap(World::new(&FOUR), three_machines()).await;
+    let warns = async |nodes: &[&str]| {
+        let plan = engine.plan_maintenance(WHO, request(MaintenanceAction::Drain, nodes));
+        let warnings = plan.await.expect("a plan").warnings;
+        warnings.concat().contains("the evicted pods stay down")
+    };
+    assert!(warns(&FOUR).await && !warns(&["n4"]).await);
+    maintain(&engine, MaintenanceAction::Drain, &THREE).await;
+    sleep_secs(10).await;
+    assert!(warns(&["n4"]).await && !warns(&["n1"]).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failed_patch_leaves_no_cordon_on_a_healthy_node() {
+    for is_healthy in [true, false] {
+        let (world, _, engine) = bootstrap(World::new(&FOUR), three_machines()).await;
+        edit_node(&world, "n4", |node| node.wear.updates = Some(false));
+        let id = begin(&engine, MaintenanceAction::Patch, &["n4"]).await;
+        while count_received(&world, "drain-node") == 0 {
+            assert!(!has_finished(&engine, &id));
+            sleep_ms(1).await;
+        }
+        edit_node(&world, "n4", |node| {
+            node.refuses = Some("patch-node");
+            node.kubeadm.run_kubelet(is_healthy);
+        });
+        let next = ends(&engine, &id, "failed").await.next;
+        sleep_secs(10).await;
+        assert_eq!(is_cordoned(&world, "n4"), !is_healthy);
+        assert_eq!(next.contains("n4 stays cordoned"), !is_healthy, "{next}");
+
+        // The machine was mended by hand, so the next patch has nothing to install.
+        edit_node(&world, "n4", |node| {
+            (node.refuses, node.wear.updates) = (None, None);
+            node.kubeadm.run_kubelet(true);
+        });
+        sleep_secs(10).await;
+        maintain(&engine, MaintenanceAction::Patch, &["n4"]).await;
+        sleep_secs(10).await;
+        assert!(!is_cordoned(&world, "n4"));
+    }
 }

@@ -7,6 +7,7 @@ use crate::operations::plan;
 use crate::operations::refusals::ensure_none;
 use crate::shared::Shared;
 use quorate_planner::model::{ActiveOperation, NodeName, Shutdown, ShutdownTarget, StepKind};
+use quorate_proto::coordinators::CLUSTER;
 use quorate_proto::kubeadm::security::kept_keys;
 use quorate_proto::v1::*;
 use quorate_proto::volumes::{self, DirectoryPath};
@@ -89,7 +90,12 @@ pub async fn begin(
         .active
         .suspend_for(ActiveOperation::Shutdown(shutdown));
     let kind = OperationKind::ClusterForget;
-    let transaction = Transaction::new().delete(Key::membership_lock(&updated.name));
+    let mut transaction = Transaction::new().delete(Key::membership_lock(&updated.name));
+    // The record of an abandoned uninstallation would later reset the nodes that are to keep running. An uninstallation
+    // itself forgets the coordinators' etcd when it removes the standbys.
+    if !request.reset && request.forget != CLUSTER {
+        transaction = transaction.delete(Key::uninstallation());
+    }
     let known = Some(proposal.entry.revision);
     admission.begin(kind, updated, known, transaction).await
 }
@@ -114,7 +120,7 @@ fn evaluate(shared: &Shared, request: &PowerRequest) -> Result<Proposal, Problem
 }
 
 /// The nodes know the roots of volumes from before a change of `storage.local`, also while the API is down.
-fn volume_roots(shared: &Shared, record: &ClusterRecord) -> Vec<String> {
+pub fn volume_roots(shared: &Shared, record: &ClusterRecord) -> Vec<String> {
     let local = record.spec.local_volumes.iter();
     let mut roots = BTreeSet::from_iter(local.map(|it| volumes::root(&it.directory, &record.id)));
     let agents = shared.agents_of(record);

@@ -6,7 +6,10 @@ use quorate_proto::entrances::TRAEFIK_SERVICE;
 use quorate_proto::v1::{EntranceSurvey, IngressHost, Visit, VisitKind};
 use quorate_state::{ClusterRecord, desired};
 
-pub const LINK: &str = "link";
+pub use quorate_proto::entrances::LINK;
+
+/// Each host becomes a line of the check. An agent lists more, so a survey shows whether some are left out.
+pub const MAX_HOSTS: usize = 500;
 
 pub struct Entrance {
     /// The subject of its finding.
@@ -68,7 +71,7 @@ pub fn of_cluster(record: &ClusterRecord, survey: Option<&EntranceSurvey>) -> Ve
     let hosts = survey
         .filter(|_| is_traefik(record, 443))
         .into_iter()
-        .flat_map(|it| &it.hosts);
+        .flat_map(|it| it.hosts.iter().take(MAX_HOSTS));
     for (host, address) in hosts.zip(addresses.iter().cycle()) {
         entrances.push(Entrance {
             name: match host.host.as_str() {

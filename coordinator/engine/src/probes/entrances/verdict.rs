@@ -1,9 +1,12 @@
 //! Names the hop at which an entrance fails (pure).
 
 use super::list::{self, Entrance, Target};
+use quorate_planner::diagnosis::UNLISTED_HOSTS;
 use quorate_proto::check::ok;
+use quorate_proto::entrances::CERTIFICATE_SECRET;
 use quorate_proto::v1::{
-    CheckName, Code, Endpoint, EntranceSurvey, Finding, Problem, Severity, VisitOutcome,
+    CheckName, Code, Endpoint, EntranceSurvey, Finding, MissingSecret, Problem, Severity,
+    VisitOutcome,
 };
 use quorate_spec::traefik::redirect;
 use quorate_state::ClusterRecord;
@@ -55,13 +58,41 @@ pub fn of(record: &ClusterRecord, entrance: &Entrance, seen: &Seen<'_>) -> Findi
 
 pub fn untried(record: &ClusterRecord, name: &str) -> Finding {
     let problem = Problem::new(Code::Untried, "no node has tried it")
-        .because("the agent did not answer")
+        .because("the agent did not answer, or other visits took too long")
         .next(format!("quorate status {}", record.name));
     Finding::new(
         CheckName::Entrance.of(name),
         Severity::Ignored,
         Some(problem),
     )
+}
+
+/// Stands for the hosts of Ingresses that have no finding of their own.
+pub fn of_untried_hosts(
+    record: &ClusterRecord,
+    survey: Option<&EntranceSurvey>,
+) -> Option<Finding> {
+    if !list::is_traefik(record, 443) {
+        return None;
+    }
+    let (subject, problem) = match survey {
+        None => {
+            let problem = Problem::new(Code::Untried, "no host of an Ingress was tried")
+                .because("no control plane has listed the Ingresses")
+                .next(format!("quorate status {}", record.name));
+            (UNLISTED_HOSTS, problem)
+        }
+        Some(survey) => {
+            let first = &survey.hosts.get(list::MAX_HOSTS)?.host;
+            let what = format!("{first} and the hosts after it in the alphabet were not tried");
+            let problem = Problem::new(Code::Untried, what)
+                .because(format!("a check tries at most {} hosts", list::MAX_HOSTS))
+                .next("watch them with your own monitoring");
+            ("further-hosts", problem)
+        }
+    };
+    let name = CheckName::Entrance.of(subject);
+    Some(Finding::new(name, Severity::Ignored, Some(problem)))
 }
 
 /// A site whose add-on of Traefik was stored without the redirect, although its file does not say no.
@@ -76,6 +107,27 @@ pub fn of_missing_redirect(record: &ClusterRecord) -> Option<Finding> {
             .next(next)
             .warning(CheckName::Entrance.of("redirect"))
     })
+}
+
+/// One finding for each Ingress that names a TLS Secret that does not exist.
+pub fn of_missing_secrets(survey: &EntranceSurvey) -> Vec<Finding> {
+    let finding = |missing: &[MissingSecret]| {
+        let ingress = &missing.first()?.ingress;
+        let names = Vec::from_iter(missing.iter().map(|it| it.secret.as_str())).join(", ");
+        let what =
+            format!("the Ingress {ingress} names the TLS Secret {names}, which does not exist");
+        let next = format!(
+            "create the Secret in the namespace of the Ingress, or correct the setting of the chart that names it; for the site's own certificate, name {CERTIFICATE_SECRET} or none"
+        );
+        let problem = Problem::new(Code::EntranceNoSecret, what)
+            .at(ingress)
+            .because("Traefik serves its default certificate instead, which browsers refuse unless it is for that host")
+            .next(next);
+        Some(problem.warning(CheckName::Entrance.of(format!("secret-{ingress}"))))
+    };
+    let missing = &survey.missing_secrets;
+    let by_ingress = missing.chunk_by(|one, other| one.ingress == other.ingress);
+    by_ingress.filter_map(finding).collect()
 }
 
 pub fn of_trusted_pods(record: &ClusterRecord) -> Option<Finding> {
@@ -230,7 +282,8 @@ pub fn of_hostname(
     if outcome.resolved.iter().any(|it| addresses.contains(it)) {
         return Some(ok(name, format!("{hostname} resolves to {resolved}")));
     }
-    let is_elsewhere = record.has_external_balancer() || addresses.is_empty();
+    let has_proxy = !record.spec.ingress.trusted_proxies.is_empty();
+    let is_elsewhere = has_proxy || record.has_external_balancer() || addresses.is_empty();
     let what = match outcome.resolved.is_empty() {
         true => format!("{from} cannot resolve {hostname}"),
         false if is_elsewhere => return None,
@@ -239,7 +292,7 @@ pub fn of_hostname(
         ),
     };
     let target = if is_elsewhere {
-        "your load balancer".to_owned()
+        "your load balancer or proxy".to_owned()
     } else {
         addresses.join(", ")
     };
@@ -254,6 +307,7 @@ pub fn of_hostname(
 mod tests {
     use super::*;
     use quorate_planner::model::PublishedService;
+    use quorate_proto::v1::IngressHost;
 
     fn record(more: &str) -> ClusterRecord {
         let file = format!(
@@ -293,6 +347,38 @@ mod tests {
         assert!(of_missing_redirect(&site).is_some());
         site.spec.https.as_mut().unwrap().redirect = Some(false);
         assert_eq!(of_missing_redirect(&site), None);
+    }
+
+    #[test]
+    fn each_ingress_with_a_missing_secret_is_named_once() {
+        let missing = [("a/web", "one"), ("a/web", "two"), ("b/web", "one")];
+        let missing = missing.map(|(ingress, secret)| MissingSecret {
+            ingress: ingress.to_owned(),
+            secret: secret.to_owned(),
+        });
+        let findings = of_missing_secrets(&EntranceSurvey {
+            missing_secrets: missing.into(),
+            ..EntranceSurvey::default()
+        });
+        let names = Vec::from_iter(findings.iter().map(|it| it.name.as_str()));
+        assert_eq!(names, ["Entrance-secret-a-web", "Entrance-secret-b-web"]);
+        let what = &findings[0].problem.as_ref().unwrap().what;
+        assert!(
+            what.contains("a/web names the TLS Secret one, two"),
+            "{what}"
+        );
+    }
+
+    #[test]
+    fn behind_a_trusted_proxy_the_host_name_only_has_to_resolve() {
+        let outcome = VisitOutcome {
+            resolved: vec!["192.0.2.7".to_owned()],
+            ..VisitOutcome::default()
+        };
+        let mut site = record("");
+        assert!(of_hostname(&site, "a.example", "n1", &outcome).is_some());
+        site.spec.ingress.trusted_proxies = vec!["192.0.2.0/24".to_owned()];
+        assert_eq!(of_hostname(&site, "a.example", "n1", &outcome), None);
     }
 
     #[test]
@@ -351,5 +437,31 @@ mod tests {
             assert!(said.contains(expected), "{said}");
         }
         assert!(list::of_link(&record(""), "https://example.com/").is_none());
+    }
+
+    #[test]
+    fn the_hosts_that_are_not_tried_get_a_line() {
+        let mut site = record("");
+        let survey = |count: usize| EntranceSurvey {
+            hosts: Vec::from_iter((0..count).map(|number| IngressHost {
+                host: format!("h{number}.test"),
+                ..IngressHost::default()
+            })),
+            ..EntranceSurvey::default()
+        };
+        let all = survey(list::MAX_HOSTS);
+        assert_eq!(of_untried_hosts(&site, Some(&all)), None);
+        let too_many = survey(list::MAX_HOSTS + 1);
+        for (survey, name, expected) in [
+            (None, "Entrance-ingresses", "no host"),
+            (Some(&too_many), "Entrance-further-hosts", "h500.test and"),
+        ] {
+            let finding = of_untried_hosts(&site, survey).unwrap();
+            assert_eq!(finding.name, name);
+            assert_eq!(finding.severity(), Severity::Ignored);
+            assert!(finding.problem.unwrap().what.starts_with(expected));
+        }
+        site.services.clear();
+        assert_eq!(of_untried_hosts(&site, None), None);
     }
 }

@@ -2,6 +2,7 @@
 
 mod backups;
 
+use super::{claim_changes, precede_addons};
 use crate::health::volumes::{Data, data};
 use crate::model::*;
 use crate::safety::volumes::{Kept, kept, may_delete, only_copies, removal_blocker, sharers};
@@ -111,6 +112,39 @@ fn make_host_path(facts: &mut Facts, contents: &[(&str, PathContent)]) {
         };
         disk(facts, node).paths.insert(OTHER_PATH.to_owned(), path);
     }
+}
+
+#[test]
+fn only_a_bound_volume_of_quorate_grows_and_an_earlier_class_is_told_to_allow_it() {
+    let changes = |edit: Edit| {
+        let (mut facts, mut desired) = cluster();
+        db(&mut facts).awaits_growth = true;
+        edit(&mut facts, &mut desired);
+        let cx = Inputs {
+            facts: &facts,
+            desired: &desired,
+            now: NOW,
+        };
+        let listing = facts.volumes.listing.known().expect("a listing");
+        (
+            claim_changes(cx, listing).unwrap_or_default(),
+            precede_addons(cx),
+        )
+    };
+    assert!(matches!(changes(|_, _| {}).0[..], [ClaimChange::Grow(_)]));
+    assert_eq!(
+        changes(|facts, _| db(facts).hold = Some(Hold::default())).0,
+        []
+    );
+    assert_eq!(
+        changes(|facts, _| db(facts).source = VolumeSource::Driver).0,
+        []
+    );
+    let (earlier, is_first) = changes(|facts, _| {
+        known_mut(&mut facts.volumes.listing).class_predates_growth = true;
+    });
+    assert_eq!(earlier[0], ClaimChange::SetClass(LocalClass::Default));
+    assert!(is_first, "a chart could not enlarge its claim yet");
 }
 
 #[test]

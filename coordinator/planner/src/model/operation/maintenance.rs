@@ -96,3 +96,12 @@ impl NodeMaintenance {
         self.current().iter().find(|it| it.name == *name)
     }
 }
+
+/// The nodes that an operation has cordoned when it fails or is cancelled.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct LeftCordons {
+    /// The coordinator uncordons these.
+    pub lifted: Vec<NodeName>,
+    /// These stay cordoned until an operator uncordons them.
+    pub kept: Vec<NodeName>,
+}

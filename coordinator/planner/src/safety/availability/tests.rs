@@ -181,6 +181,7 @@ fn a_zone_with_most_voters_is_a_single_point_of_failure() {
 /// Whether the cluster is unavailable, and the code and the node of each failure of the virtual IP or of a proxy.
 fn faults(facts: &Facts, desired: &DesiredState) -> Vec<String> {
     let diagnosis = diagnose(&Evidence {
+        kubeadm_documents: &[],
         cx: Inputs::new(facts, desired, NOW),
         round: &crate::round::next(facts, desired, NOW),
         cluster: "c",
@@ -194,6 +195,7 @@ fn faults(facts: &Facts, desired: &DesiredState) -> Vec<String> {
         balancers: &[],
         references: Vec::new(),
         https: None,
+        licence_expires_unix: None,
         verdicts: Vec::new(),
         checked: &Checked::default(),
     });

@@ -141,8 +141,9 @@ impl Machine<'_> {
 
     fn await_no_refusal(&self, name: &str) -> Result<()> {
         eventually(PROMPTLY, &format!("the warning of {name} to end"), || {
-            let status = self.fleet.status(CLUSTER)?;
-            Ok((!warns_of(&status, &format!("Service-default-{name}"))).then_some(()))
+            let problems = self.fleet.status(CLUSTER)?["entrance_problems"].to_string();
+            ensure!(!problems.contains(&format!("default/{name}")), "{problems}");
+            Ok(Some(()))
         })
     }
 }

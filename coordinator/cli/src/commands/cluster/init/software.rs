@@ -117,7 +117,7 @@ pub async fn from_repository(
         cache.streams.note(warning);
     }
     let uri = repository::uri(named, Minor::of(version));
-    let mut source = match repository::source(cache, &uri, now).await {
+    let mut source = match repository::source(cache, &uri).await {
         Ok(source) => source,
         Err(problem) => return air_gap(version, problem),
     };

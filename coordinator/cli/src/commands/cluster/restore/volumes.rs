@@ -13,9 +13,9 @@ use quorate_setup::backup::import::{self, Gaps, ImportId, Imported, Volume};
 use quorate_setup::backup::restore_volumes::time;
 use quorate_setup::backup::source::Source;
 use quorate_spec::file::{ClusterFile, Role};
-use quorate_text::clean_lines;
 use quorate_text::names::named;
 use quorate_text::units::bytes;
+use quorate_text::{clean, clean_lines};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -111,6 +111,9 @@ impl Volumes {
 
     async fn send_one(&self, api: &Api<'_>, stored: Stored<'_>, node: &str) -> Outcome<()> {
         let Stored { point, claim, data } = stored;
+        let size = bytes(data.bytes);
+        let line = format!("Sending the data of {} ({size}) to {node}.", claim.name);
+        api.streams.note(clean(&line));
         let header = ImportVolumeHeader {
             node: node.to_owned(),
             cluster_id: point.cluster_id.clone(),

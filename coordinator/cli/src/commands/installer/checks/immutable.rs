@@ -14,6 +14,8 @@ use std::collections::BTreeMap;
 
 const MUTABLE_HISTORY_LIMIT: Minor = Minor(1, 33);
 const CLASS_NAME: &str = "spec.storageClassName";
+const TEMPLATES: &str = "spec.volumeClaimTemplates";
+const SIZE: &str = "/spec/resources/requests/storage";
 
 pub fn check(update: &Update<'_>, cluster: &Cluster) -> Vec<Finding> {
     let old_classes = storage::classes(update.previous, cluster.provides);
@@ -33,7 +35,13 @@ pub fn check(update: &Update<'_>, cluster: &Cluster) -> Vec<Finding> {
                 .ok()
                 .and_then(|claim| claim.class_among(&old_classes));
             paths.retain(|path| *path != CLASS_NAME || !names_its_class(old, new, class));
-            findings.extend(class.and_then(|class| refused_growth(old, new, class, &new_classes)));
+        }
+        for (old_claim, new_claim) in claims(old).zip(claims(new)) {
+            let claim = Claim::deserialize(old_claim)
+                .ok()
+                .filter(|_| grows(old_claim, new_claim));
+            let class = claim.and_then(|claim| claim.class_among(&old_classes));
+            findings.extend(class.and_then(|class| refused_growth(new, class, &new_classes)));
         }
         let changed = paths.into_iter().filter_map(|path| {
             difference::first(
@@ -105,7 +113,7 @@ fn always_immutable(kind: &str) -> &'static [&'static str] {
         "StatefulSet" => &[
             "spec.selector",
             "spec.serviceName",
-            "spec.volumeClaimTemplates",
+            TEMPLATES,
             "spec.podManagementPolicy",
         ],
         "Job" => &[
@@ -165,6 +173,13 @@ fn value(object: &Object, path: &str) -> Value {
         );
         value = json!(data);
     }
+    // quorate replaces a chart's StatefulSet for another size.
+    if path == TEMPLATES && object.origin == Origin::Template {
+        let templates = value.as_array_mut().into_iter().flatten();
+        for size in templates.filter_map(|template| template.pointer_mut(SIZE)) {
+            *size = json!("1");
+        }
+    }
     if path == "spec.completions" && value.is_null() && object.field("spec.parallelism").is_null() {
         value = json!(1);
     }
@@ -177,13 +192,22 @@ fn names_its_class(old: &Object, new: &Object, class: Option<&StorageClass>) -> 
         && class.is_none_or(|class| *new.field(CLASS_NAME) == class.metadata.name)
 }
 
+/// The claim itself, or the templates of a StatefulSet.
+fn claims(object: &Object) -> impl Iterator<Item = &Value> {
+    let templates = object.field(TEMPLATES).as_array().into_iter().flatten();
+    templates.chain(object.is(CLAIM).then_some(&object.json))
+}
+
+fn grows(old: &Value, new: &Value) -> bool {
+    let size = |claim: &Value| claim.pointer(SIZE).and_then(quantity);
+    size(old).zip(size(new)).is_some_and(|(old, new)| new > old)
+}
+
 fn refused_growth(
-    old: &Object,
     new: &Object,
     class: &StorageClass,
     new_classes: &[StorageClass],
 ) -> Option<Finding> {
-    let size = |claim: &Object| quantity(claim.field("spec.resources.requests.storage"));
     let name = &class.metadata.name;
     let is_allowed = new_classes
         .iter()
@@ -191,8 +215,7 @@ fn refused_growth(
     let what = format!(
         "the update fails, because a claim grows and its storage class {name} does not allow that"
     );
-    (size(new)? > size(old)? && !is_allowed)
-        .then(|| Finding::of(new, what, "keep the previous size"))
+    (!is_allowed).then(|| Finding::of(new, what, "keep the previous size"))
 }
 
 #[cfg(test)]
@@ -259,7 +282,13 @@ mod tests {
                 "StatefulSet",
                 &template(&sized("1Gi")),
                 &template(&sized("2Gi")),
-                "spec.volumeClaimTemplates[0].spec.resources.requests.storage",
+                "keep the previous size",
+            ),
+            (
+                "StatefulSet",
+                &template(&sized("2Gi")),
+                &template(&sized("1Gi")),
+                "",
             ),
             (
                 "StatefulSet",
@@ -356,6 +385,26 @@ mod tests {
             let [old, new] = [old, new].map(|fields| object("v1", kind, fields));
             assert_eq!(changed([&old, &old, &new]), expected, "{old} to {new}");
         }
+    }
+
+    #[test]
+    fn the_claims_of_the_clusters_own_class_may_grow() {
+        let version = |size: &str| {
+            let spec = format!("spec: {{resources: {{requests: {{storage: {size}}}}}}}");
+            let templates = format!("spec: {{volumeClaimTemplates: [{{{spec}}}]}}");
+            app(&[
+                &object("v1", CLAIM, &spec),
+                &object("apps/v1", "StatefulSet", &templates),
+            ])
+        };
+        let update = Update {
+            previous: &version("1Gi"),
+            previous_again: &version("1Gi"),
+            next: &version("2Gi"),
+        };
+        let mut cluster = Cluster::of_minor(34);
+        cluster.provides.local_class = true;
+        assert_eq!(check(&update, &cluster), []);
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Finds the volume claims that no storage class and no volume of the installer can serve.
+//! Finds the volume claims that no storage class and no volume of the installer can serve, and those that tie pods to one machine.
 
 use super::cluster::Provided;
 use super::finding::Finding;
@@ -11,8 +11,8 @@ use std::collections::BTreeMap;
 
 pub const CLAIM: &str = "PersistentVolumeClaim";
 const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
-/// The access modes that a directory on one node can serve.
-const LOCAL_ACCESS_MODES: [&str; 2] = ["ReadWriteOnce", "ReadWriteOncePod"];
+/// The access modes that are meant for pods on several nodes.
+const SHARED_MODES: [&str; 2] = ["ReadWriteMany", "ReadOnlyMany"];
 const DEFAULT_CLASS: [&str; 2] = [
     "storageclass.kubernetes.io/is-default-class",
     "storageclass.beta.kubernetes.io/is-default-class",
@@ -68,9 +68,7 @@ pub fn check(installation: &Installation, provided: Provided) -> Vec<Finding> {
             }
             findings.extend(match provisioner {
                 NO_PROVISIONER => Some(unserved(object, class_name)),
-                PROVISIONER => claim
-                    .beyond_a_directory()
-                    .map(|need| not_local(object, need)),
+                PROVISIONER => of_directory(installation, object, &claim),
                 _ => None,
             });
         }
@@ -84,12 +82,46 @@ pub fn has_own(installation: &Installation) -> bool {
     !classes.is_empty() || installation.builtin("PersistentVolume").next().is_some()
 }
 
-fn not_local(object: &Object, need: &str) -> Finding {
-    Finding::of(
-        object,
-        format!("a claim gets no volume, because the storage class {CLASS} cannot serve {need}"),
-        "ask for a ReadWriteOnce file system, or add a provisioner for this claim to kubernetes.addons in the cluster file",
-    )
+fn of_directory(installation: &Installation, object: &Object, claim: &Claim) -> Option<Finding> {
+    if claim.spec.volume_mode == "Block" {
+        return Some(Finding::of(
+            object,
+            format!(
+                "a claim gets no volume, because the storage class {CLASS} cannot serve a block device"
+            ),
+            "ask for a file system, or add a provisioner for this claim to kubernetes.addons in the cluster file",
+        ));
+    }
+    let is_shared = object.is(CLAIM) && claim.is_shared();
+    let mut users = installation
+        .objects()
+        .filter(|it| is_shared && mounts(it, &claim.metadata.name));
+    let spread = users.find(|it| needs_several_nodes(it))?;
+    Some(Finding::of(
+        spread,
+        format!(
+            "pods may never start, because they must run on several machines and the storage class {CLASS} serves their shared claim on one"
+        ),
+        "let the pods share a machine, or add a provisioner of network storage for this claim to kubernetes.addons in the cluster file",
+    ))
+}
+
+fn mounts(object: &Object, claim: &str) -> bool {
+    let mut fields = nested_fields(&object.json).into_iter();
+    fields.any(|(key, field)| key == "persistentVolumeClaim" && field["claimName"] == claim)
+}
+
+fn needs_several_nodes(workload: &Object) -> bool {
+    let apart = "spec.template.spec.affinity.podAntiAffinity.requiredDuringSchedulingIgnoredDuringExecution";
+    let has_rule = workload
+        .field(apart)
+        .as_array()
+        .is_some_and(|rules| !rules.is_empty());
+    let has_replicas = workload
+        .field("spec.replicas")
+        .as_u64()
+        .is_some_and(|count| count > 1);
+    workload.is("DaemonSet") || (has_rule && has_replicas)
 }
 
 fn unserved(object: &Object, class_name: Option<&str>) -> Finding {
@@ -165,6 +197,7 @@ impl StorageClass {
         StorageClass {
             metadata,
             provisioner: PROVISIONER.to_owned(),
+            allow_volume_expansion: true,
             ..StorageClass::default()
         }
     }
@@ -190,13 +223,9 @@ impl Claim {
         })
     }
 
-    /// What it asks for that a directory on one node is not.
-    fn beyond_a_directory(&self) -> Option<&str> {
-        if self.spec.volume_mode == "Block" {
-            return Some("a block device");
-        }
-        let mut modes = self.spec.access_modes.iter().map(String::as_str);
-        modes.find(|mode| !LOCAL_ACCESS_MODES.contains(mode))
+    fn is_shared(&self) -> bool {
+        let mut modes = self.spec.access_modes.iter();
+        modes.any(|mode| SHARED_MODES.contains(&mode.as_str()))
     }
 
     /// The name of a template's claim starts with that of the template.
@@ -252,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn the_clusters_own_class_serves_only_file_systems_of_one_node() {
+    fn the_clusters_own_class_serves_only_file_systems() {
         let class = object("storage.k8s.io/v1", "StorageClass", "provisioner: p");
         let default = annotated(&class, &format!("{}: 'true'", DEFAULT_CLASS[0]));
         let provided = Provided {
@@ -262,13 +291,42 @@ mod tests {
         for (spec, provider, is_served) in [
             ("accessModes: [ReadWriteOnce, ReadWriteOncePod]", "", true),
             ("storageClassName: quorate-local", "", true),
-            ("accessModes: [ReadWriteOnce, ReadOnlyMany]", "", false),
+            ("accessModes: [ReadWriteOnce, ReadOnlyMany]", "", true),
             ("volumeMode: Block", "", false),
-            ("accessModes: [ReadWriteMany]", &class, false),
-            ("accessModes: [ReadWriteMany]", &default, true),
+            ("accessModes: [ReadWriteMany]", &class, true),
+            ("volumeMode: Block", &default, true),
         ] {
             let findings = check(&app(&[&claim(spec), provider]), provided);
             assert_eq!(findings.is_empty(), is_served, "{spec} with {provider}");
+        }
+    }
+
+    #[test]
+    fn a_shared_claim_is_reported_only_for_pods_that_must_be_apart() {
+        let provided = Provided {
+            local_class: true,
+            ..Provided::default()
+        };
+        let rule =
+            "affinity: {podAntiAffinity: {requiredDuringSchedulingIgnoredDuringExecution: [{}]}}";
+        for (kind, name, fields, is_reported) in [
+            ("Deployment", "a", "", false),
+            ("Deployment", "a", rule, true),
+            ("DaemonSet", "a", "", true),
+            ("DaemonSet", "b", "", false),
+        ] {
+            let pod =
+                format!("volumes: [{{persistentVolumeClaim: {{claimName: {name}}}}}], {fields}");
+            let spec = format!("spec: {{replicas: 2, template: {{spec: {{{pod}}}}}}}");
+            let objects = app(&[
+                &claim("accessModes: [ReadWriteMany]"),
+                &object("apps/v1", kind, &spec),
+            ]);
+            assert_eq!(
+                check(&objects, provided).len(),
+                usize::from(is_reported),
+                "{kind} {pod}"
+            );
         }
     }
 

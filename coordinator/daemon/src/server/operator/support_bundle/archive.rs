@@ -7,9 +7,10 @@ use quorate_system::files::tar_header;
 
 const ROOT: &str = "support-bundle";
 const CUT: &str = "\n[cut]\n";
-/// Limits the files of one node, whose agent chooses their names.
-const MAX_FILES: usize = 100;
-const MAX_NAME_BYTES: usize = 100;
+/// Limits the files of one node or of the application, because an agent chooses their names.
+const MAX_FILES: usize = 200;
+/// The names of a namespace, a pod and a container fit.
+const MAX_NAME_BYTES: usize = 400;
 
 #[derive(Default)]
 pub struct Files(Vec<(String, String)>);

@@ -172,6 +172,11 @@ impl Cluster for Worker {
         Ok(())
     }
 
+    /// The model's claims have no size.
+    async fn grow_sets(&self, _: &str, _: &[Value]) -> Result<(), Problem> {
+        Ok(())
+    }
+
     async fn holders<'a>(&self, objects: &'a [Value]) -> Result<Vec<&'a Value>, Problem> {
         Ok(objects.iter().filter(|it| holds_data_by_kind(it)).collect())
     }

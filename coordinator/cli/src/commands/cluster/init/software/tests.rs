@@ -55,6 +55,14 @@ fn saved(folder: &Path) -> Option<Keyring> {
 }
 
 #[tokio::test]
+async fn an_ended_release_gets_its_own_copy_of_the_key() {
+    let folder = tempfile::tempdir().unwrap();
+    let uri = serve(RENEWED).await;
+    choose(folder.path(), &uri, Some("1.33")).await.unwrap();
+    assert_eq!(saved(folder.path()), Keyring::parse(EXPIRED));
+}
+
+#[tokio::test]
 async fn a_minor_release_gets_its_newest_patch_and_its_own_repository() {
     let uri = serve(RENEWED).await;
     let folder = tempfile::tempdir().unwrap();
@@ -81,8 +89,18 @@ async fn a_saved_key_is_renewed_from_a_later_release_and_never_exchanged() {
     let folder = tempfile::tempdir().unwrap();
     let before = serve(OTHER).await;
     let after = serve(RENEWED).await;
-    for (uri, key) in [(&before, EXPIRED), (&after, RENEWED), (&before, RENEWED)] {
-        assert!(choose(folder.path(), uri, None).await.unwrap().1.is_some());
+    for (uri, version, key) in [
+        (&before, "1.33", EXPIRED),
+        (&after, "1.34", RENEWED),
+        (&before, "1.33", RENEWED),
+    ] {
+        assert!(
+            choose(folder.path(), uri, Some(version))
+                .await
+                .unwrap()
+                .1
+                .is_some()
+        );
         assert_eq!(saved(folder.path()), Keyring::parse(key));
     }
     let refused = choose(folder.path(), &before, Some("1.34")).await;
