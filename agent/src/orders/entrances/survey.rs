@@ -18,8 +18,8 @@ const SERVICE_LABEL: &str = "kubernetes.io/service-name";
 const MAX_HOSTS: usize = 600;
 /// The LoadBalancer Services whose pods are counted.
 const MAX_SERVICES: usize = 250;
-/// Each may become a finding.
-const MAX_SECRETS: usize = 500;
+/// Each may become a finding. All Secrets are looked for, so an empty list means that none is missing.
+const MAX_MISSING_SECRETS: usize = 500;
 
 pub async fn run(context: &Context) -> Done {
     let client = &client::admin(&context.paths)?;
@@ -62,7 +62,6 @@ fn named_secrets(ingresses: &[Ingress]) -> Vec<(&Ingress, &str)> {
         let names = BTreeSet::from_iter(names.filter(|name| !name.is_empty()));
         named.extend(names.into_iter().map(|name| (ingress, name)));
     }
-    named.truncate(MAX_SECRETS);
     named
 }
 
@@ -83,6 +82,7 @@ async fn missing_secrets(
             });
         }
     }
+    missing.truncate(MAX_MISSING_SECRETS);
     Ok(missing)
 }
 
@@ -175,6 +175,25 @@ mod tests {
         let missing = missing_secrets(&api.kube(), &ingresses).await.unwrap();
         let missing = Vec::from_iter(missing.iter().map(|it| (&*it.ingress, &*it.secret)));
         assert_eq!(missing, [("a/web", "../own"), ("b/web", "own")]);
+    }
+
+    #[tokio::test]
+    async fn only_the_secrets_that_are_missing_count_towards_the_limit() {
+        let api = testing::FakeApi::start().await;
+        let names = Vec::from_iter((0..=MAX_MISSING_SECRETS).map(|it| format!("s{it:04}")));
+        let (last, present) = names.split_last().unwrap();
+        let secret = |name: &String| json!({"metadata": {"namespace": "a", "name": name}});
+        let secrets = Vec::from_iter(present.iter().map(secret));
+        api.put("/api/v1/namespaces/a/secrets", json!({"items": secrets}));
+        let tls = Vec::from_iter(names.iter().map(|name| json!({"secretName": name})));
+        let ingresses = ["a", "b"].map(|namespace| {
+            let metadata = json!({"namespace": namespace, "name": "web"});
+            testing::object::<Ingress>(json!({"metadata": metadata, "spec": {"tls": tls}}))
+        });
+        let missing = missing_secrets(&api.kube(), &ingresses).await.unwrap();
+        assert_eq!(missing[0].ingress, "a/web");
+        assert_eq!(&missing[0].secret, last);
+        assert_eq!(missing.len(), MAX_MISSING_SECRETS);
     }
 
     #[tokio::test]
