@@ -19,7 +19,7 @@ pub use checked::{Checked, UNLISTED_HOSTS};
 pub use evidence::{Evidence, OtherVersion, has_frozen_pods, since};
 pub use finding::{Finding, Id};
 
-use quorate_proto::v1::{CheckName, Health};
+use quorate_proto::v1::{CheckName, Code, Health};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub struct Diagnosis {
@@ -93,7 +93,11 @@ pub fn diagnose(evidence: &Evidence<'_>) -> Diagnosis {
 /// Joins what is reported with what probes have found. Of two findings with one identity the worse counts, and otherwise the probe's, which
 /// says more. A probe's finding with a repair always stays, because `repair` needs it.
 fn merge(mut reported: Vec<Finding>, checked: &Checked) -> Vec<Finding> {
-    let gravity = |it: &Finding| (it.truth == Some(false), !it.holds(), !it.passes());
+    let gravity = |it: &Finding| {
+        // A fault that was seen outweighs the warning that it was not tried again.
+        let is_seen = !it.passes() && !it.has_code(&[Code::Untried]);
+        (it.truth == Some(false), !it.holds(), !it.passes(), is_seen)
+    };
     let mut probed = Vec::from_iter(checked.lines().map(Finding::from));
     let found = BTreeMap::from_iter(probed.iter().map(|it| (&it.id, gravity(it))));
     reported.retain(|it| {

@@ -5,8 +5,12 @@
 //! ```
 //!
 //! [`list`] has the entrances. Where a visit proves nothing, a load balancer tries its own hops, and [`verdict`] names the one that fails.
+//! [`unvisited`] has the findings that come from no visit.
 
 mod list;
+#[cfg(test)]
+mod testing;
+mod unvisited;
 mod verdict;
 
 use crate::agents::{AgentState, AgentStates};
@@ -55,7 +59,7 @@ pub async fn check(shared: &Arc<Shared>, record: &ClusterRecord) -> Vec<CheckLin
     entrances.sort_by_key(|it| matches!(it.target, Target::Ingress(_)));
     let is_tried = entrances.iter().any(|it| matches!(it.target, Target::Link));
     let of_traefik = survey.filter(|_| record.spec.has_traefik);
-    let missing_secrets = of_traefik.map_or_default(verdict::of_missing_secrets);
+    let missing_secrets = of_traefik.map_or_default(unvisited::of_missing_secrets);
     let mut findings = visitor.judge(entrances).await;
     let is_link = |it: &&Finding| is_tried && it.subject(CheckName::Entrance) == Some(list::LINK);
     if let Some(link) = findings.iter().find(is_link) {
@@ -63,9 +67,9 @@ pub async fn check(shared: &Arc<Shared>, record: &ClusterRecord) -> Vec<CheckLin
     }
     findings.extend(visitor.resolve_hostname().await);
     findings.extend(missing_secrets);
-    findings.extend(verdict::of_untried_hosts(record, survey));
-    findings.extend(verdict::of_missing_redirect(record));
-    findings.extend(verdict::of_trusted_pods(record));
+    findings.extend(unvisited::of_untried_hosts(record, survey));
+    findings.extend(unvisited::of_missing_redirect(record));
+    findings.extend(unvisited::of_trusted_pods(record));
     findings.into_iter().map(|it| line(record, it)).collect()
 }
 
@@ -203,7 +207,7 @@ impl<'a> Visitor<'a> {
         }
         let finding = |name: &String| {
             let found = findings.remove(name.as_str());
-            found.unwrap_or_else(|| verdict::untried(self.record, name))
+            found.unwrap_or_else(|| unvisited::untried(self.record, name))
         };
         names.iter().map(finding).collect()
     }
@@ -320,6 +324,16 @@ mod tests {
     use crate::tests::{
         apply_and_wait, cluster_record, kubeadm_cluster, kubeadm_nodes, sleep_secs, unformed,
     };
+
+    #[test]
+    fn an_untried_host_passes_only_if_it_is_ignored() {
+        let mut site = testing::record("");
+        let untried = unvisited::untried(&site, "a.test");
+        let shown = line(&site, untried.clone());
+        assert!(shown.holds() && !shown.passes());
+        site.spec.cluster.ignore_preflight_errors = vec!["Entrance-a.test".to_owned()];
+        assert!(line(&site, untried).passes());
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_survey_that_has_failed_is_not_repeated() {

@@ -224,7 +224,7 @@ mod tests {
             CheckLine::new(Category::Cluster, "c", finding)
         };
         let failed = |subject: &str| line(subject, Severity::Warning, Code::EntranceNoPods);
-        let skipped = |subject: &str| line(subject, Severity::Ignored, Code::Untried);
+        let skipped = |subject: &str| line(subject, Severity::Warning, Code::Untried);
         let passed = line("a.test", Severity::Ok, Code::Ok);
         let unlisted = skipped(UNLISTED_HOSTS);
         let ignoring = vec!["entrance-a.test".to_owned()];

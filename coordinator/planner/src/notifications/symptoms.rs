@@ -74,6 +74,8 @@ pub fn is_outage(finding: &Finding) -> bool {
 pub fn is_symptom(finding: &Finding) -> bool {
     // These fail with the code of whatever is in their way. `Backups` also stands for the backups of each volume.
     let is_vital = is_outage(finding) || finding.id.kind == CheckName::Backups;
+    // A link that was not tried is not known to be down.
+    let is_vital = is_vital && !finding.has_code(&[Code::Untried]);
     !finding.passes() && (!finding.holds() || is_vital || finding.has_code(&ANNOUNCING))
 }
 

@@ -4,7 +4,7 @@ use super::*;
 use crate::diagnosis::{Diagnosis, Finding};
 use crate::model::{NodeName, Reading, Time};
 use quorate_proto::check::passed;
-use quorate_proto::v1::{self, CheckName, Code, Health, Problem, Severity};
+use quorate_proto::v1::{CheckName, Code, Health, Problem};
 
 const MINUTE_MS: u64 = 60_000;
 
@@ -25,11 +25,7 @@ fn findings(letter: char) -> Vec<Finding> {
         'd' => vec![down()],
         'e' => vec![down(), dead_link()],
         'k' => vec![dead_link()],
-        'u' => vec![of_cluster(v1::Finding::new(
-            link.clone(),
-            Severity::Ignored,
-            Some(problem(Code::Untried, "")),
-        ))],
+        'u' => vec![of_cluster(problem(Code::Untried, "").warning(link.clone()))],
         'a' => vec![away()],
         'w' => vec![away(), down()],
         'f' => vec![disk()],
@@ -201,6 +197,7 @@ fn what_is_unknown_has_not_ended() {
             "4:+down 9:+away-down",
         ),
         ("an untried link", "kkkkkuuuuuuuu", "4:+link"),
+        ("a link that was never tried", "uuuuuuuu", ""),
         (
             "a stopped cluster",
             "dddddssssssss.....",
