@@ -1,6 +1,7 @@
 //! Which volumes are backed up, and which of them together.
 
 use crate::health::volumes::{Data, data};
+use crate::history::Consistency;
 use crate::model::{Claim, ClaimPhase, Inputs, NodeName, VolumeSource};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,6 +26,8 @@ const MAX_GROUPS_OF_A_NODE: usize = 16;
 pub struct Group {
     pub node: NodeName,
     pub claims: Vec<Claim>,
+    /// A pod that has a node mounts one of the claims.
+    pub is_in_use: bool,
 }
 
 impl Group {
@@ -48,10 +51,20 @@ impl Instant<'_> {
         let on_its_node = self.groups.iter().filter(|it| it.node == group.node);
         self.groups.len() < MAX_GROUPS_AT_ONCE && on_its_node.count() < MAX_GROUPS_OF_A_NODE
     }
+
+    /// Whether the copy fits any instant of this backup, because no pod has used the claim when the backup began or when it was copied.
+    pub fn has_rested(&self, claim: &Claim, copy: Consistency) -> bool {
+        let unused = self.groups.iter().filter(|group| !group.is_in_use);
+        let mut claims = unused.flat_map(|group| &group.claims);
+        copy == Consistency::Idle && claims.any(|it| it.uid == claim.uid)
+    }
 }
 
+/// The groups that are in use get their places first.
 pub fn instants(groups: &[Group], is_one_application: bool) -> Vec<Instant<'_>> {
     let mut applications = BTreeMap::<_, Vec<Instant>>::new();
+    let mut groups = Vec::from_iter(groups);
+    groups.sort_by_key(|group| !group.is_in_use);
     for group in groups {
         let own = applications
             .entry(group.application(is_one_application))
@@ -156,17 +169,24 @@ pub fn groups(cx: Inputs<'_>, mounts: &[Mount]) -> Vec<Group> {
             continue;
         };
         let own = mounts.iter().filter(|mount| mount.claim == claim.name);
+        let mut is_in_use = own.clone().any(|mount| mount.node.is_some());
         let mut pods = BTreeSet::from_iter(own.map(|mount| mount.pod.as_str()));
         let (related, others): (Vec<_>, _) = (groups.into_iter())
             .partition(|(theirs, group)| group.node == node && !theirs.is_disjoint(&pods));
         let mut claims = Vec::new();
         for (theirs, group) in related {
             pods.extend(theirs);
+            is_in_use |= group.is_in_use;
             claims.extend(group.claims);
         }
         claims.push(claim.clone());
         groups = others;
-        groups.push((pods, Group { node, claims }));
+        let group = Group {
+            node,
+            claims,
+            is_in_use,
+        };
+        groups.push((pods, group));
     }
     groups.into_iter().map(|(_, group)| group).collect()
 }
@@ -174,6 +194,7 @@ pub fn groups(cx: Inputs<'_>, mounts: &[Mount]) -> Vec<Group> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::model::ClaimUid;
 
     fn group(namespace: &str, node: &str) -> Group {
         let claim = Claim {
@@ -183,6 +204,7 @@ mod tests {
         Group {
             node: NodeName(node.to_owned()),
             claims: vec![claim],
+            is_in_use: true,
         }
     }
 
@@ -202,5 +224,25 @@ mod tests {
         assert_eq!(with_their_applications(&groups, false, on_n2).len(), 2);
         let crowded = [vec![group("a", "n1"); 17], vec![group("a", "n2")]].concat();
         assert_eq!(sizes(&crowded, false), [(17, false), (1, true)]);
+    }
+
+    #[test]
+    fn claims_in_use_get_the_common_instant_and_the_others_fit_any() {
+        let numbered = |number: usize| {
+            let mut group = group("a", "n1");
+            group.claims[0].uid = ClaimUid(number.to_string());
+            group.is_in_use = number == 100;
+            group
+        };
+        let groups = Vec::from_iter((0..=100).map(numbered));
+        let instants = instants(&groups, false);
+        let (first, last) = (&instants[0], instants.last().unwrap());
+        assert!(!first.is_overflow && last.is_overflow);
+        assert_eq!(first.groups[0], &groups[100]);
+        let (used, unused) = (&groups[100].claims[0], &groups[99].claims[0]);
+        assert!(!first.has_rested(used, Consistency::Idle));
+        assert!(last.has_rested(unused, Consistency::Idle));
+        // A pod has started meanwhile.
+        assert!(!last.has_rested(unused, Consistency::Paused));
     }
 }

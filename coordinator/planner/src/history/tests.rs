@@ -378,6 +378,7 @@ fn facts(claims: &str) -> Facts {
             source: VolumeSource::Own,
             ..Claim::default()
         }],
+        is_in_use: true,
     };
     Facts {
         data_every_ms: Some(DAY),

@@ -13,7 +13,7 @@ use super::scrub::{Extent, Scrub};
 use super::shelf::Verdicts;
 use super::upload::Upload;
 use prune::Loose;
-use quorate_planner::backups::{Group, instants};
+use quorate_planner::backups::{Group, Instant, instants};
 use quorate_planner::history::schedule::{Due, Facts, HeldSnapshot, Schedule};
 use quorate_planner::history::{Data, Identity, Point};
 use quorate_planner::model::{Claim, ClaimUid, Reading};
@@ -164,13 +164,7 @@ impl Site {
         // A full location has room again afterwards.
         self.prune(files, cluster, Loose::KeepArtifacts)?;
         for instant in instants(&due.groups, facts.is_one_application) {
-            self.copy(
-                files,
-                cluster,
-                &instant.groups,
-                instant.is_overflow,
-                outcome,
-            )?;
+            self.copy(files, cluster, &instant, outcome)?;
         }
         // A failed backup may have filled it again.
         if !outcome.problems.is_empty() {
@@ -250,12 +244,11 @@ impl Site {
         &mut self,
         files: &dyn Files,
         cluster: &dyn Cluster,
-        planned: &[&Group],
-        is_overflow: bool,
+        instant: &Instant<'_>,
         outcome: &mut Outcome,
     ) -> Result<(), Problem> {
         let facts = self.look(cluster)?;
-        let (groups, held): (Vec<_>, Vec<_>) = as_they_are_now(planned, &facts)
+        let (groups, held): (Vec<_>, Vec<_>) = as_they_are_now(&instant.groups, &facts)
             .partition(|it| it.claims.iter().all(|claim| claim.hold.is_none()));
         for group in held {
             let cause = Problem::new(Code::VolumeInUse, "its volume is being replaced");
@@ -289,9 +282,10 @@ impl Site {
                 Vec::new()
             });
             for (claim, copy) in group.claims.iter().zip(copies) {
+                let is_other_instant = instant.is_overflow || (has_company && copy.is_apart);
                 let data = Data {
                     site: self.identity.site.clone(),
-                    is_apart: is_overflow || (has_company && copy.is_apart),
+                    is_apart: is_other_instant && !instant.has_rested(claim, copy.consistency),
                     node: group.node.0.clone(),
                     path: claim.path.clone(),
                     addons: facts.addons.clone(),

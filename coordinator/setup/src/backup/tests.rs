@@ -94,7 +94,11 @@ impl World {
                 data_every_ms: Some(HOUR_MS),
                 is_ready: true,
                 coverage: Some(Coverage {
-                    groups: vec![Group { node, claims }],
+                    groups: vec![Group {
+                        node,
+                        claims,
+                        is_in_use: true,
+                    }],
                     left_out: Vec::new(),
                 }),
                 ..Facts::default()

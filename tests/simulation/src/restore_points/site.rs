@@ -166,6 +166,7 @@ impl Model {
         let group = |claim: &Claim| Group {
             node: Default::default(),
             claims: vec![claim.clone()],
+            is_in_use: true,
         };
         let coverage = Coverage {
             groups: self.claims.iter().map(group).collect(),

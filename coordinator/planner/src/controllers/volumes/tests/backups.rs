@@ -43,6 +43,19 @@ fn claims_that_share_pods_are_one_group() {
 }
 
 #[test]
+fn a_group_is_in_use_once_one_of_its_pods_has_a_node() {
+    let (facts, desired) = cluster();
+    let is_in_use = |mounts: &[Mount]| groups(inputs(&facts, &desired, NOW), mounts)[0].is_in_use;
+    let pending = Mount {
+        node: None,
+        ..mount("a", "db", "n2")
+    };
+    assert!(!is_in_use(&[]));
+    assert!(!is_in_use(&[pending]));
+    assert!(is_in_use(&[mount("a", "db", "n2")]));
+}
+
+#[test]
 fn a_claim_that_cannot_be_read_is_left_out_with_its_reason() {
     type Change = fn(&mut Facts, &mut Vec<Mount>);
     let cases: [(Change, LeftOut); 6] = [
