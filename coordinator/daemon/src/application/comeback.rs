@@ -1,6 +1,6 @@
 //! Follows the application after a restore of the site or a change of its data, until it is ready again.
 //!
-//! Their operations end once the volumes are in place, which is before visitors get in. Only this leader remembers the outcome.
+//! Their operations end once the volumes are in place, which is before visitors get in. The outcome is not stored, so a new leader finds it out again.
 
 use super::Application;
 use super::record::State;
@@ -100,29 +100,47 @@ impl Application {
     /// Notices a new operation first, so that whoever has started one finds it here.
     fn watched(&self) -> Result<Option<Watched>, Problem> {
         let mut watched = lock(&self.watched);
-        let newest = self.store.revisions(&Prefix::all(Kind::Operation)).pop();
-        let new = newest.filter(|(id, _)| watched.as_ref().is_none_or(|it| it.operation != *id));
-        if let Some(operation) = self.operation(new.as_ref().map(|(id, _)| id.as_str()))?
-            && let Some(description) = self.describe_return(&operation)?
-        {
-            *watched = Some(Watched {
-                operation: operation.id,
-                description,
-                ..Watched::default()
-            });
+        let known = watched.as_ref().map(|it| it.operation.as_str());
+        if let Some(new) = self.find_return(known)? {
+            *watched = Some(new);
         }
         Ok(watched.clone().filter(|it| !it.is_outdated))
     }
 
-    /// `None` unless the operation is bringing data to the application's cluster.
+    /// The newest operation after `known` whose pods may still be starting. It may have ended under an earlier leader.
+    fn find_return(&self, known: Option<&str>) -> Result<Option<Watched>, Problem> {
+        let now = self.engine.shared.now();
+        let is_current = |it: &OperationRecord| {
+            it.state == OperationState::Running || now.since(Time(it.finished_ms)) < PODS_AWAITED_MS
+        };
+        let all = self.store.revisions(&Prefix::all(Kind::Operation));
+        let ids = all.iter().rev().map(|(id, _)| id.as_str());
+        for id in ids.take_while(|id| Some(*id) != known) {
+            let Some(operation) = self.operation(Some(id))?.filter(is_current) else {
+                break;
+            };
+            if let Some(description) = self.describe_return(&operation)? {
+                return Ok(Some(Watched {
+                    operation: operation.id,
+                    description,
+                    ..Watched::default()
+                }));
+            }
+            // The state of the pods is the result of this later change.
+            if operation.kind == OperationKind::Apply {
+                break;
+            }
+        }
+        Ok(None)
+    }
+
+    /// `None` unless the operation brings data to the application's cluster.
     fn describe_return(
         &self,
         operation: &OperationRecord,
     ) -> Result<Option<&'static str>, Problem> {
         let shared = &self.engine.shared;
-        let age_ms = shared.now().since(Time(operation.finished_ms));
-        let is_current = operation.state == OperationState::Running || age_ms < STALE_MS;
-        if !is_current || !has_application(&self.store, &operation.cluster) {
+        if !has_application(&self.store, &operation.cluster) {
             return Ok(None);
         }
         let cluster = shared.cached_cluster(&operation.cluster)?;

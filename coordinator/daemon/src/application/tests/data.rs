@@ -83,8 +83,8 @@ async fn the_data_from_before_the_first_attempt_returns_even_if_the_rollback_has
     assert_eq!(attempts, None, "a move of the volume would revive them");
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_return_to_the_earlier_data_ends_only_once_the_application_is_ready() {
+/// Returns the ID of the operation that puts the data back after a failed update.
+async fn returning_to_earlier_data() -> (Site, String) {
     let site = with_database().await;
     site.stage(with_local_volumes("2.0.0-broken"))
         .await
@@ -98,18 +98,38 @@ async fn a_return_to_the_earlier_data_ends_only_once_the_application_is_ready() 
         ..Default::default()
     };
     let begun = site.app.engine.switch_volumes(WHO, request).await.unwrap();
-    let states = || {
-        let status = site.app.show(WHO).unwrap();
-        let steps = status.comeback.unwrap().steps;
-        format!("{} {} {}", status.state, steps[0].state, steps[1].state)
-    };
-    assert_eq!(states(), "restoring running waiting");
-    done(&site.app.engine, &begun.operation).await;
-    assert_eq!(states(), "restoring done running");
+    (site, begun.operation)
+}
+
+fn states_of_return(site: &Site) -> String {
+    let status = site.app.show(WHO).unwrap();
+    let steps = status.comeback.unwrap().steps;
+    format!("{} {} {}", status.state, steps[0].state, steps[1].state)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_return_to_the_earlier_data_ends_only_once_the_application_is_ready() {
+    let (site, operation) = returning_to_earlier_data().await;
+    assert_eq!(states_of_return(&site), "restoring running waiting");
+    done(&site.app.engine, &operation).await;
+    assert_eq!(states_of_return(&site), "restoring done running");
     sleep_secs(30).await;
-    assert_eq!(states(), "ready done done");
+    assert_eq!(states_of_return(&site), "ready done done");
     sleep_secs(600).await;
     assert_eq!(site.app.show(WHO).unwrap().comeback, None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_leader_goes_on_waiting_for_the_application_after_a_return() {
+    let (site, operation) = returning_to_earlier_data().await;
+    done(&site.app.engine, &operation).await;
+    site.app.engine.stop();
+    sleep_secs(30).await;
+    let site = Site::start(site.world, site.app.store.clone(), site.folder);
+    assert_eq!(states_of_return(&site), "restoring done running");
+    reconnect(&site.world, &THREE).await;
+    sleep_secs(120).await;
+    assert_eq!(states_of_return(&site), "ready done done");
 }
 
 #[tokio::test(start_paused = true)]
