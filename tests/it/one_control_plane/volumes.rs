@@ -5,8 +5,8 @@ mod limits;
 pub mod site;
 
 use crate::support::backups::{Offsite, SECRET_KEY};
-use crate::support::expect::all_ready;
-use crate::support::fleets::{CLUSTER, FORM, SOON, kubernetes_fleet, sh};
+use crate::support::clusters::form_with_two_workers;
+use crate::support::fleets::{CLUSTER, FORM, SOON, sh};
 use crate::support::timing::timed;
 use anyhow::{Result, ensure};
 use quorate_tests::kit;
@@ -41,13 +41,7 @@ pub fn data_outlives_machines_and_the_site() -> Steps<Fleet> {
 
 /// A saved cluster would keep deleted data for hours, because its coordinator adds the time for which it was off to `keepDeleted`.
 fn a_new_cluster() -> Result<Fleet> {
-    const NODES: [&str; 3] = ["n1", "w1", "w2"];
-    let fleet = kubernetes_fleet(&NODES)?;
-    let text = kubernetes::file(&fleet, CLUSTER, &["n1"], &["w1", "w2"], None)?;
-    fleet.apply(&text, FORM)?;
-    all_ready(&fleet, &NODES)?;
-    fleet.wait_health(CLUSTER, "healthy", SOON)?;
-    Ok(fleet)
+    form_with_two_workers()
 }
 
 /// The claim exists before the class does.

@@ -25,7 +25,7 @@ pub use one_etcd_machine::with_one_etcd_machine;
 pub use one_worker::with_one_worker;
 pub use plain_kubeadm::{OWN_KEY, plain_in_use, plain_with_own_key, plain_without_an_agent};
 pub use spare_machine::with_a_spare_machine;
-pub use two_workers::with_two_workers;
+pub use two_workers::{form_with_two_workers, with_two_workers};
 pub use without_swap::{hide_swap, without_swap};
 
 use anyhow::Result;

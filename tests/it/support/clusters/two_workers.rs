@@ -9,10 +9,15 @@ use quorate_tests::product::{Fleet, kubernetes};
 const NODES: [&str; 3] = ["n1", "w1", "w2"];
 
 pub fn with_two_workers() -> Result<Fleet> {
-    saved("two-workers", &[include_str!("two_workers.rs")], form)
+    saved(
+        "two-workers",
+        &[include_str!("two_workers.rs")],
+        form_with_two_workers,
+    )
 }
 
-fn form() -> Result<Fleet> {
+/// Forms a new cluster, and uses no saved one.
+pub fn form_with_two_workers() -> Result<Fleet> {
     let fleet = kubernetes_fleet(&NODES)?;
     let text = kubernetes::file(&fleet, CLUSTER, &["n1"], &["w1", "w2"], None)?;
     fleet.apply(&text, FORM)?;
