@@ -48,7 +48,7 @@ const PAUSE: &str = include_str!("kit/pause.c");
 const START_COREDNS: &str =
     r#"grep -v ' disable ' "$2" >/dev/shm/Corefile; exec coredns -conf /dev/shm/Corefile"#;
 /// Raise this when the code below packs something else, so that cached folders are made again.
-const REVISION: &str = "2";
+const REVISION: &str = "3";
 
 /// An image with a shell, `httpd`, `wget` and `nslookup`, for the pod network and for test workloads.
 pub const BUSYBOX: &str = "lab.example/busybox:1";

@@ -7,7 +7,13 @@ use std::fs::File;
 use std::path::Path;
 use tar::{Builder, Header, HeaderMode};
 
-const PATH: &str = "PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+/// A program in Go gets one thread and collects its garbage less often, because the lab has memory to spare and less than a core per host.
+/// With more threads, it would spend much of that core on waking them.
+const ENVIRONMENT: [&str; 3] = [
+    "PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
+    "GOMAXPROCS=1",
+    "GOGC=300",
+];
 
 /// Each folder becomes a layer. Images that have a folder in common share that layer on a node.
 pub fn pack(name: &str, layers: &[&Path], entrypoint: &[&str], archive: &Path) -> Result<()> {
@@ -26,7 +32,7 @@ pub fn pack(name: &str, layers: &[&Path], entrypoint: &[&str], archive: &Path) -
     let config = json!({
         "architecture": "amd64",
         "os": "linux",
-        "config": {"Entrypoint": entrypoint, "Env": [PATH]},
+        "config": {"Entrypoint": entrypoint, "Env": ENVIRONMENT},
         "rootfs": {"type": "layers", "diff_ids": diff_ids},
     });
     let config = add_blob(&mut out, config.to_string().as_bytes())?;

@@ -33,6 +33,14 @@ use super::shared::Shared;
 use super::sweep;
 use super::wait::eventually;
 
+/// The settings of a host's systemd.
+const MANAGER: &str = "[Manager]
+# The lab's pods and containerd's shims ignore SIGTERM, and a reboot would wait 90 s for each.
+DefaultTimeoutStopSec=15s
+# The hosts share two cores. Timers that fire together, and one thread in each program in Go, save most of their context switches.
+TimerSlackNSec=1ms
+DefaultEnvironment=GOMAXPROCS=1
+";
 const BOOT: Duration = Duration::from_secs(180);
 /// Under emulation. The first boot includes the commands in the user data.
 const VIRTUAL_BOOT: Duration = Duration::from_secs(600);
@@ -113,13 +121,9 @@ impl Host {
         // No resolver listens there, so queries fail fast. The kubelet and CoreDNS do not start without the file.
         let resolver = format!("nameserver {}\n", network::GATEWAY);
         fs::write(etc.join("resolv.conf"), resolver)?;
-        // The lab's pods and containerd's shims ignore SIGTERM, and a reboot would wait 90 s for each.
         let manager = etc.join("systemd/system.conf.d");
         fs::create_dir_all(&manager)?;
-        fs::write(
-            manager.join("lab.conf"),
-            "[Manager]\nDefaultTimeoutStopSec=15s\n",
-        )?;
+        fs::write(manager.join("lab.conf"), MANAGER)?;
         Ok(())
     }
 

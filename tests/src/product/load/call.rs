@@ -4,6 +4,7 @@ use super::access::{Access, Service, Target};
 use super::connection::{Body, Connection, Unanswered, to_the_end};
 use super::counts::{CallFailure, Tally};
 use super::writes::Writes;
+use crate::product::packages::are_unoptimized;
 use anyhow::Result;
 use bytes::Bytes;
 use h2::RecvStream;
@@ -20,6 +21,9 @@ use tokio_rustls::TlsConnector;
 
 /// A real client would have given up by then.
 const TIMEOUT: Duration = Duration::from_secs(5);
+/// The load is kinder to unoptimized packages. With them, an operation saturates two slow cores, and an API server may get no CPU for
+/// seconds. A request that is lost still fails, but only `tests/run full` notices one that is merely late.
+const TIMEOUT_UNOPTIMIZED: Duration = Duration::from_secs(15);
 /// What API servers ask for in `Retry-After`.
 const BUSY: Duration = Duration::from_secs(1);
 /// Persistent connections per address.
@@ -280,9 +284,13 @@ fn expect_ok<B>(response: &Response<B>) -> Result<(), CallFailure> {
 }
 
 async fn within<T>(work: impl Future<Output = Result<T, CallFailure>>) -> Result<T, CallFailure> {
-    timeout(TIMEOUT, work)
+    let limit = match are_unoptimized() {
+        true => TIMEOUT_UNOPTIMIZED,
+        false => TIMEOUT,
+    };
+    timeout(limit, work)
         .await
-        .unwrap_or_else(|_| Err(CallFailure::Other(format!("no answer within {TIMEOUT:?}"))))
+        .unwrap_or_else(|_| Err(CallFailure::Other(format!("no answer within {limit:?}"))))
 }
 
 pub fn tls_failure(error: &io::Error) -> CallFailure {
