@@ -1,7 +1,6 @@
 //! Which volumes are backed up, and which of them together.
 
 use crate::health::volumes::{Data, data};
-use crate::history::Consistency;
 use crate::model::{Claim, ClaimPhase, Inputs, NodeName, VolumeSource};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -52,11 +51,11 @@ impl Instant<'_> {
         self.groups.len() < MAX_GROUPS_AT_ONCE && on_its_node.count() < MAX_GROUPS_OF_A_NODE
     }
 
-    /// Whether the copy fits any instant of this backup, because no pod has used the claim when the backup began or when it was copied.
-    pub fn has_rested(&self, claim: &Claim, copy: Consistency) -> bool {
+    /// Whether no pod used the claim when the backup began.
+    pub fn was_unused(&self, claim: &Claim) -> bool {
         let unused = self.groups.iter().filter(|group| !group.is_in_use);
         let mut claims = unused.flat_map(|group| &group.claims);
-        copy == Consistency::Idle && claims.any(|it| it.uid == claim.uid)
+        claims.any(|it| it.uid == claim.uid)
     }
 }
 
@@ -227,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn claims_in_use_get_the_common_instant_and_the_others_fit_any() {
+    fn claims_in_use_get_the_common_instant() {
         let numbered = |number: usize| {
             let mut group = group("a", "n1");
             group.claims[0].uid = ClaimUid(number.to_string());
@@ -240,9 +239,7 @@ mod tests {
         assert!(!first.is_overflow && last.is_overflow);
         assert_eq!(first.groups[0], &groups[100]);
         let (used, unused) = (&groups[100].claims[0], &groups[99].claims[0]);
-        assert!(!first.has_rested(used, Consistency::Idle));
-        assert!(last.has_rested(unused, Consistency::Idle));
-        // A pod has started meanwhile.
-        assert!(!last.has_rested(unused, Consistency::Paused));
+        assert!(!first.was_unused(used));
+        assert!(last.was_unused(unused));
     }
 }

@@ -15,7 +15,7 @@ use super::upload::Upload;
 use prune::Loose;
 use quorate_planner::backups::{Group, Instant, instants};
 use quorate_planner::history::schedule::{Due, Facts, HeldSnapshot, Schedule};
-use quorate_planner::history::{Data, Identity, Point};
+use quorate_planner::history::{Consistency, Data, Identity, Point};
 use quorate_planner::model::{Claim, ClaimUid, Reading};
 use quorate_proto::sync::lock;
 use quorate_proto::v1::{Code, Problem};
@@ -283,9 +283,11 @@ impl Site {
             });
             for (claim, copy) in group.claims.iter().zip(copies) {
                 let is_other_instant = instant.is_overflow || (has_company && copy.is_apart);
+                let fits_any_instant =
+                    instant.was_unused(claim) && copy.consistency == Consistency::Idle;
                 let data = Data {
                     site: self.identity.site.clone(),
-                    is_apart: is_other_instant && !instant.has_rested(claim, copy.consistency),
+                    is_apart: is_other_instant && !fits_any_instant,
                     node: group.node.0.clone(),
                     path: claim.path.clone(),
                     addons: facts.addons.clone(),
