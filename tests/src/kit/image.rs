@@ -8,7 +8,7 @@ use std::path::Path;
 use tar::{Builder, Header, HeaderMode};
 
 /// A program in Go gets one thread and collects its garbage less often, because the lab has memory to spare and less than a core per host.
-/// With more threads, it would spend much of that core on waking them.
+/// More threads would only have to wake each other.
 const ENVIRONMENT: [&str; 3] = [
     "PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
     "GOMAXPROCS=1",
