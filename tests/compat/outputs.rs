@@ -63,6 +63,15 @@ fn drop_undocumented(output: &mut Value) {
     }
 }
 
+/// 0.5.0 ignored an entrance that it had not tried, although its manual promised a warning. The changelog has the upgrade step.
+fn warn_of_untried_entrance(line: &mut Value) {
+    let finding = &mut line["finding"];
+    let name = finding["name"].as_str().unwrap_or_default();
+    if name.starts_with("Entrance-") && finding["problem"]["code"] == "untried" {
+        finding["severity"] = "warning".into();
+    }
+}
+
 /// Runs each "NAME EXIT-CODE COMMAND" of the folder's list, and compares its output with NAME.json.
 fn replay(coordinator: &Coordinator, folder: &str, changing: &[&str]) -> Result<()> {
     let folder = coordinator.release.path(folder);
@@ -80,6 +89,7 @@ fn replay(coordinator: &Coordinator, folder: &str, changing: &[&str]) -> Result<
                     Some("Snapshots" | "Backups")
                 )
             });
+            lines.iter_mut().for_each(warn_of_untried_entrance);
         }
         if coordinator.release.commit == V0_3 {
             // This was recorded in the half second before the restored coordinator revoked the agents of its former etcd.
