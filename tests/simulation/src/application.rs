@@ -74,8 +74,13 @@ impl Application {
         *self.reached.entry(what).or_default() += 1;
     }
 
+    /// Whether Helm was told to make a change that has neither rolled out nor been rolled back.
+    pub fn has_attempt(&self) -> bool {
+        self.records.iter().any(|record| record.attempt.is_some())
+    }
+
     pub fn note_copy(&mut self) {
-        if self.records.iter().any(|record| record.attempt.is_some()) {
+        if self.has_attempt() {
             self.count(COPY_OF_FAILED_VERSION);
         }
     }

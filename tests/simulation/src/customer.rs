@@ -22,11 +22,22 @@ const GETS_VOLUME_WITHIN: Duration = Duration::from_secs(20);
 /// Tasks that are due at one instant have all run after this many turns.
 const TURNS_OF_AN_INSTANT: usize = 64;
 
+/// Leads a schedule to a state that few reach by chance.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub enum Plot {
+    #[default]
+    None,
+    /// The customer stops each update whose hook runs after the objects have changed.
+    LateHooksAreStopped,
+    /// The only fault is that all machines lose power while a bad version rolls out, so that version is not put back.
+    BadVersionStays,
+}
+
 pub struct Customer {
     pub world: Arc<World>,
     pub coordinators: Arc<Coordinators>,
     pub machines: Vec<String>,
-    pub stops_late_hooks: bool,
+    pub plot: Plot,
     pub vendor: Vendor,
     pub random: Random,
 }
@@ -40,8 +51,29 @@ enum Reaction {
 }
 
 impl Customer {
-    /// Deploys a few versions, most of them bad.
     pub async fn try_versions(&mut self) {
+        match self.plot {
+            Plot::None | Plot::LateHooksAreStopped => self.try_random_versions().await,
+            Plot::BadVersionStays => self.lose_power_under_a_bad_version().await,
+        }
+    }
+
+    async fn lose_power_under_a_bad_version(&mut self) {
+        let world = Arc::clone(&self.world);
+        world.lock().faults_over = true;
+        self.install_good_version().await;
+        self.stage(Some(Flaw::CrashingPod)).await;
+        let outage = async {
+            while !world.lock().application.has_attempt() {
+                tokio::time::sleep(POLL).await;
+            }
+            world.names().iter().for_each(|name| world.power_off(name));
+        };
+        tokio::join!(biased; self.deploy(), outage);
+    }
+
+    /// Deploys a few versions, most of them bad.
+    async fn try_random_versions(&mut self) {
         use Reaction::*;
         for number in 0..self.random.between(2, 4) {
             let is_bad = self.random.chance(if number == 0 { 300 } else { 700 });
@@ -185,7 +217,7 @@ impl Customer {
         while self.status().is_none_or(|status| status.busy) {
             let now_ms = world.now_ms();
             let is_due = stop_ms.take_if(|stop_ms| *stop_ms <= now_ms).is_some();
-            if is_due || (self.stops_late_hooks && self.late_hook_runs()) {
+            if is_due || (self.plot == Plot::LateHooksAreStopped && self.late_hook_runs()) {
                 world.fault("a change is stopped", "");
                 let request = StopApplicationChangeRequest {};
                 self.ask(|application| async move { application.stop(WHO, request).await })

@@ -8,6 +8,7 @@ use super::application::Procedure;
 use super::cluster::{Cluster, Topology, address_of};
 use super::coordinator::Coordinators;
 use super::coverage::Coverage;
+use super::customer::Plot;
 use super::goals::{Goal, Operation};
 use super::host::Host;
 use super::operator::Operator;
@@ -72,8 +73,7 @@ pub struct Options {
     /// Replaces what the owner of the volumes does.
     pub actions: Option<Vec<Action>>,
     pub procedure: Procedure,
-    /// The customer of an application stops each update whose hook runs after the objects have changed.
-    pub stops_late_hooks: bool,
+    pub plot: Plot,
 }
 
 #[derive(Debug)]

@@ -49,7 +49,7 @@ pub async fn run(seed: u64, folder: &Path, options: &Options) -> std::io::Result
         world: Arc::clone(&world),
         coordinators: Arc::clone(&coordinators),
         machines,
-        stops_late_hooks: options.stops_late_hooks,
+        plot: options.plot,
         vendor: Vendor::new(Random::new(random.next())),
         random,
     };

@@ -3,6 +3,7 @@
 use crate::application::{COPY_OF_FAILED_VERSION, Procedure};
 use crate::broken;
 use crate::command::scratch;
+use crate::customer::Plot;
 use crate::schedule::{Kind, Options, run};
 
 /// A broken agent must be caught within this many seeds.
@@ -48,7 +49,7 @@ fn hooks_that_run_at_once_are_caught() {
 #[test]
 fn a_rollback_beside_a_hook_is_caught() {
     let options = Options {
-        stops_late_hooks: true,
+        plot: Plot::LateHooksAreStopped,
         ..options(impatient())
     };
     assert_caught_with(options, 10, "is put back while the hook");
@@ -86,11 +87,15 @@ fn updates_keep_their_ways_back_under_faults() {
     assert!(protected > 0, "no update had data to protect");
 }
 
-/// The add-ons of that version must not be applied again during the copy. Few schedules get there, and the first seed is one of them.
+/// The add-ons of that version must not be applied again during the copy.
 #[test]
 fn the_data_is_copied_while_a_failed_version_stays() {
-    let is_reached = [125].into_iter().chain(1..=SEEDS).any(|seed| {
-        let report = run(seed, &scratch(), options(Procedure::default())).expect("run");
+    let options = Options {
+        plot: Plot::BadVersionStays,
+        ..options(Procedure::default())
+    };
+    let is_reached = (1..=4).any(|seed| {
+        let report = run(seed, &scratch(), options.clone()).expect("run");
         println!("seed {seed}: {:?}", report.reached);
         assert_eq!(report.violations, [""; 0], "seed {seed}");
         report.reached.contains_key(COPY_OF_FAILED_VERSION)
