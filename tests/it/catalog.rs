@@ -92,6 +92,7 @@ pub fn tests() -> Vec<Test> {
         Full,     25, 3, three_control_planes::keys::a_running_cluster_is_secured_and_all_keys_are_rotated;
         Full,      9, 3, three_control_planes::lifecycle::a_restore_runs_no_pod_twice_and_replacements_keep_a_coordinator;
         Ci,       14, 3, three_control_planes::lifecycle::a_cluster_through_its_life;
+        Ci,        7, 3, three_control_planes::lifecycle::bare::control_planes_change_and_lose_no_request;
         Full,      4, 3, three_control_planes::notifications::a_new_leader_repeats_nothing;
         Full,     10, 3, three_control_planes::quick_start::the_quick_start_word_for_word;
         Full,      4, 3, three_control_planes::registry::images_are_pushed_and_always_pulled;

@@ -2,6 +2,7 @@
 //!
 //! Each has a file of its own, and is formed again when that file changes.
 
+mod bare;
 mod ceph_packages;
 mod debian_13;
 pub mod every_role;
@@ -15,6 +16,7 @@ mod spare_machine;
 mod two_workers;
 mod without_swap;
 
+pub use bare::bare;
 pub use ceph_packages::{CEPH_WORKERS, with_ceph_packages};
 pub use debian_13::on_debian_13;
 pub use every_role::with_every_role;

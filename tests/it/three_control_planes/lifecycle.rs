@@ -1,21 +1,18 @@
 //! The production cluster through its life.
 
+pub mod bare;
+
 use super::any_machine::{self, console};
 use super::harm::{coordinators, fencing};
-use crate::support::certificates::{
-    certificate_serials, change_certificates, ensure_all_renewed, ensure_san,
-};
-use crate::support::expect::{all_ready, ensure_nodes, ensure_serves, ensure_voters};
+use crate::support::expect::{all_ready, ensure_voters};
 use crate::support::fleets::CLUSTER;
-use crate::support::nodes::{ensure_leadership_transfer, make_etcd_leader, node_command};
+use crate::support::nodes::node_command;
 use crate::support::production::{LEASE_HOLDERS, Production, firewall, ledger};
-use crate::support::recovery::{recover, recover_with_answer, restore_new_snapshot, snapshot_on};
-use crate::support::rotation::move_clients;
-use crate::support::traffic::{ensure_undisturbed, start_load, without_failed_requests_at};
+use crate::support::recovery::{recover, recover_with_answer, snapshot_on};
 use anyhow::{Context, Result, ensure};
-use quorate_tests::product::load::Target;
+use bare::{by_name, not_the_holder, under_load};
+use quorate_tests::product::kubernetes;
 use quorate_tests::product::packages::are_unoptimized;
-use quorate_tests::product::{Fleet, endpoint, etcd, kubernetes, virtual_ip};
 use quorate_tests::{runner::Steps, steps};
 
 pub fn a_cluster_through_its_life() -> Steps<Production> {
@@ -34,50 +31,18 @@ pub fn a_cluster_through_its_life() -> Steps<Production> {
         .with_checkpoints()
 }
 
-fn by_name() -> Target {
-    Target {
-        host: "api.lab".to_owned(),
-        ..Target::at(virtual_ip::ADDRESS.into(), 9443)
-    }
-}
-
 fn rotate_to_a_name(cluster: &Production) -> Result<()> {
-    let fleet = &cluster.fleet;
-    let from = virtual_ip::api();
-    let to = by_name();
-    fleet.lab.alias(&to.host, &[to.at])?;
-    firewall::open(fleet, to.port)?;
-    let (access, load) = start_load(fleet, "n1", &from)?;
-    let operation = endpoint::begin(fleet, CLUSTER, &to, endpoint::HELD)?;
-    move_clients(fleet, &load, &from, &to)?;
-    endpoint::change(fleet, CLUSTER, &["drop"])?;
-    endpoint::finish(fleet, &operation)?;
-    endpoint::wait_converged(fleet, CLUSTER, &to)?;
-    ensure_san(fleet, &access, &to.host, true)?;
-    ensure_undisturbed(load)
-}
-
-fn under_load(fleet: &Fleet, change: impl FnOnce() -> Result<()>) -> Result<()> {
-    without_failed_requests_at(fleet, &by_name(), change)
+    firewall::open(&cluster.fleet, by_name().port)?;
+    bare::rotate_to_a_name(&cluster.fleet)
 }
 
 fn renew(cluster: &Production) -> Result<()> {
-    let fleet = &cluster.fleet;
     cluster.may_restart(
         &["/etcd-", "kube-apiserver"],
         "they load their certificates",
     );
     cluster.may_restart(&LEASE_HOLDERS, "their API server is away");
-    let before = certificate_serials(fleet, CLUSTER)?;
-    under_load(fleet, || change_certificates(fleet, &["renew"]))?;
-    ensure_all_renewed(&before, &certificate_serials(fleet, CLUSTER)?)
-}
-
-/// One of these nodes that does not hold the virtual IP, whose connections would end when the address moves.
-fn not_the_holder<'a>(fleet: &Fleet, names: &[&'a str]) -> Result<&'a str> {
-    let holder = virtual_ip::holder(&fleet.nodes)?.name();
-    let other = names.iter().copied().find(|it| *it != holder);
-    other.context("there is no other node")
+    bare::renew(&cluster.fleet)
 }
 
 fn replace(cluster: &mut Production) -> Result<()> {
@@ -110,38 +75,16 @@ fn replace(cluster: &mut Production) -> Result<()> {
 }
 
 fn remove_the_etcd_leader(cluster: &Production) -> Result<()> {
-    let fleet = &cluster.fleet;
-    let n1 = fleet.node("n1")?;
-    let voters = etcd::voters(n1)?;
-    let mut voters = Vec::from_iter(voters.iter().map(String::as_str));
-    let goes = not_the_holder(fleet, &voters[1..])?;
-    cluster.may_restart(&[goes], "it is removed");
-    make_etcd_leader(fleet, goes)?;
-    under_load(fleet, || {
-        ensure_leadership_transfer(&node_command(fleet, &["remove", goes, "--verbose"])?, 2)
-    })?;
-    voters.retain(|it| *it != goes);
-    ensure_voters(n1, &voters)?;
-    ensure_nodes(fleet, &voters)
+    cluster.may_restart(&[&bare::next_to_go(&cluster.fleet)?], "it is removed");
+    bare::remove_the_etcd_leader(&cluster.fleet)
 }
 
-/// The recovery must stop the other member even without a kubelet.
 fn restore(cluster: &Production) -> Result<()> {
-    let fleet = &cluster.fleet;
     cluster.may_restart(
         &["/kube-system/"],
         "the control planes start from the snapshot",
     );
-    let n1 = fleet.node("n1")?;
-    let voters = etcd::voters(n1)?;
-    let voters = Vec::from_iter(voters.iter().map(String::as_str));
-    fleet
-        .node(voters[1])?
-        .ok(["systemctl", "stop", "kubelet"])?;
-    restore_new_snapshot(fleet, "n1", &["n1"])?;
-    ensure_voters(n1, &voters)?;
-    all_ready(fleet, &voters)?;
-    ensure_serves(fleet, "n1")
+    bare::restore(&cluster.fleet)
 }
 
 /// The restore above has two nodes left, which do not fence.
