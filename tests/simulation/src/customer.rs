@@ -52,9 +52,9 @@ enum Reaction {
 
 impl Customer {
     pub async fn try_versions(&mut self) {
-        match self.plot {
-            Plot::None | Plot::LateHooksAreStopped => self.try_random_versions().await,
-            Plot::BadVersionStays => self.lose_power_under_a_bad_version().await,
+        match self.plot == Plot::BadVersionStays {
+            true => self.lose_power_under_a_bad_version().await,
+            false => self.try_random_versions().await,
         }
     }
 
