@@ -13,7 +13,7 @@ use rustls::pki_types::ServerName;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::net::TcpStream;
 use tokio::sync::Mutex;
 use tokio::time::timeout;
@@ -22,7 +22,7 @@ use tokio_rustls::TlsConnector;
 /// A real client would have given up by then.
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// The load is kinder to unoptimized packages. With them, an operation saturates two slow cores, and an API server may get no CPU for
-/// seconds. A request that is lost still fails, but only `tests/run full` notices one that is merely late.
+/// seconds. A request that is lost still fails, but only `tests/run full` fails for one that is merely late.
 const TIMEOUT_UNOPTIMIZED: Duration = Duration::from_secs(15);
 /// What API servers ask for in `Retry-After`.
 const BUSY: Duration = Duration::from_secs(1);
@@ -71,6 +71,7 @@ impl Caller {
     }
 
     pub async fn call(&self, fresh: bool, turn: usize) {
+        let began = Instant::now();
         let result = within(async {
             loop {
                 let result = match fresh {
@@ -89,7 +90,7 @@ impl Caller {
         if let (Ok(()), Some(record)) = (&result, self.record_of(turn)) {
             record.acknowledge(record.name(turn));
         }
-        self.tally.answered(&self.shown, result);
+        self.tally.answered(&self.shown, began.elapsed(), result);
     }
 
     /// The record, if this turn's request is a recorded write.

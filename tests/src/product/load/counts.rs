@@ -23,6 +23,8 @@ pub struct Counts {
     /// Watches that ended unexpectedly.
     pub watches_ended: u64,
     pub first_errors: Vec<String>,
+    /// The longest time that a request has taken, with its retries.
+    pub slowest: Duration,
     /// For how long requests have been sent.
     pub lasted: Duration,
 }
@@ -38,9 +40,10 @@ impl fmt::Display for Counts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "{} requests ({:.0} per second), {} handshakes, {} failed ({} in TLS), {} skipped, {} retried, {} watches ended {:?}",
+            "{} requests ({:.0} per second, the slowest in {:.1?}), {} handshakes, {} failed ({} in TLS), {} skipped, {} retried, {} watches ended {:?}",
             self.sent,
             self.rate(),
+            self.slowest,
             self.handshakes,
             self.failed,
             self.tls_errors,
@@ -94,9 +97,10 @@ impl Tally {
         locked(&self.0).retried += 1;
     }
 
-    pub fn answered(&self, through: &str, result: Result<(), CallFailure>) {
+    pub fn answered(&self, through: &str, took: Duration, result: Result<(), CallFailure>) {
         let mut all = locked(&self.0);
         all.sent += 1;
+        all.slowest = all.slowest.max(took);
         match result {
             Ok(()) => all.ok += 1,
             Err(failure) => {
@@ -129,14 +133,19 @@ mod tests {
     #[test]
     fn counts_each_once_and_keeps_the_first_errors() {
         let tally = Tally::default();
-        tally.answered("a", Ok(()));
+        tally.answered("a", Duration::from_secs(1), Ok(()));
         for number in 0..20 {
-            tally.answered("a", Err(CallFailure::Tls(format!("number {number}"))));
+            tally.answered(
+                "a",
+                Duration::ZERO,
+                Err(CallFailure::Tls(format!("number {number}"))),
+            );
         }
-        tally.answered("a", Err(CallFailure::Other("late".into())));
+        tally.answered("a", Duration::ZERO, Err(CallFailure::Other("late".into())));
         tally.lasted(Duration::from_secs(2));
         let counts = tally.counts();
         assert_eq!(counts.rate(), 11.0);
+        assert_eq!(counts.slowest, Duration::from_secs(1));
         assert_eq!((counts.sent, counts.ok), (22, 1));
         assert_eq!((counts.failed, counts.tls_errors), (21, 20));
         assert_eq!(counts.first_errors.len(), KEPT);
