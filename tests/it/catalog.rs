@@ -47,7 +47,7 @@ pub fn tests() -> Vec<Test> {
         Ci,        0, 1, three_control_planes::faults::schedule::three_seeds_have_every_operation_and_each_fault_alone_and_during_one;
         Full,     18, 1, one_control_plane::fresh_machines::pasted_lines_and_a_bundle_make_a_cluster;
         Full,     30, 1, one_control_plane::console::every_action_runs_from_the_browser;
-        Full,      1, 1, one_control_plane::console::a_new_coordinator_shows_no_clusters;
+        Ci,        1, 1, one_control_plane::console::a_new_coordinator_shows_no_clusters;
         Full,     15, 1, one_control_plane::bring_up::each_failed_start_is_explained_and_corrected;
         Full,     19, 1, three_control_planes::site_loss::a_cluster_returns_at_the_second_attempt;
         Full,     19, 1, three_control_planes::site_loss::an_adopted_cluster_returns_with_its_own_encryption_file;
@@ -91,7 +91,7 @@ pub fn tests() -> Vec<Test> {
         Full,     21, 3, three_control_planes::installer::an_application_ships_as_one_file;
         Full,     25, 3, three_control_planes::keys::a_running_cluster_is_secured_and_all_keys_are_rotated;
         Full,      9, 3, three_control_planes::lifecycle::a_restore_runs_no_pod_twice_and_replacements_keep_a_coordinator;
-        Ci,       14, 3, three_control_planes::lifecycle::a_cluster_through_its_life;
+        Full,     14, 3, three_control_planes::lifecycle::a_cluster_through_its_life;
         Ci,        7, 3, three_control_planes::lifecycle::bare::control_planes_change_and_lose_no_request;
         Full,      4, 3, three_control_planes::notifications::a_new_leader_repeats_nothing;
         Full,     10, 3, three_control_planes::quick_start::the_quick_start_word_for_word;
