@@ -1,4 +1,4 @@
-//! The production cluster through its life. Slow cores cannot carry it, so CI runs only the changes that [`bare`] has too.
+//! The production cluster through its life. Slow cores do not carry it reliably, so CI runs only the changes that [`bare`] has too.
 
 pub mod bare;
 

@@ -1,6 +1,6 @@
 //! Three control planes behind a virtual IP, with one coordinator and nothing else, while clients read, write and watch.
 //!
-//! This is kinder than the production cluster, which slow cores cannot carry: it has no standbys, fencing, firewall, Traefik or application.
+//! This is kinder than the production cluster, which slow cores do not carry reliably: it has no standbys, fencing, firewall, Traefik or application.
 
 use crate::support::certificates::{
     certificate_serials, change_certificates, ensure_all_renewed, ensure_san,
